@@ -37,7 +37,7 @@ type resource struct {
 	kind           string   // as kubectl prints it for -o name
 	short, example string
 	clusterScoped  bool
-	cluster        func(context.Context, cluster.Finder, get.Request) (output.Result, error)
+	cluster        func(context.Context, rest.Finder, get.Request) (output.Result, error)
 	agent          func(context.Context, *debug.Client, get.Request) (output.Result, error) // nil if the agent lacks the data
 }
 

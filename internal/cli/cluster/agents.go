@@ -16,9 +16,6 @@ import (
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
-// AgentSelector matches the agent's pods.
-const AgentSelector = nodereport.AgentSelector
-
 // An Agent is the weft-agent pod of a node.
 type Agent struct {
 	corev1.Pod
@@ -28,12 +25,12 @@ type Agent struct {
 // Agents returns the agents by node name. It searches kube-system first, which needs
 // fewer permissions. Elsewhere it accepts only hostNetwork pods, because any tenant
 // can copy the labels and weft check network runs the agent's image.
-func Agents(ctx context.Context, api Finder) (map[string]*Agent, error) {
-	q := rest.Query{Resource: rest.Pods(), Namespace: metav1.NamespaceSystem, Labels: AgentSelector}
-	pods, err := List[corev1.Pod](ctx, api, q)
+func Agents(ctx context.Context, api rest.Finder) (map[string]*Agent, error) {
+	q := rest.Query{Resource: rest.Pods(), Namespace: metav1.NamespaceSystem, Labels: nodereport.AgentSelector}
+	pods, err := rest.List[corev1.Pod](ctx, api, q)
 	if err == nil && len(pods) == 0 {
 		q.Namespace = ""
-		pods, err = List[corev1.Pod](ctx, api, q)
+		pods, err = rest.List[corev1.Pod](ctx, api, q)
 		pods = slices.DeleteFunc(pods, func(p corev1.Pod) bool { return !p.Spec.HostNetwork })
 	}
 	agents := map[string]*Agent{}

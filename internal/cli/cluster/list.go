@@ -10,21 +10,13 @@ import (
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
-// A Finder lists objects. *rest.Client and *Cache implement it.
-type Finder = rest.Finder
-
-// List is rest.List.
-func List[T any](ctx context.Context, api Finder, q rest.Query) ([]T, error) {
-	return rest.List[T](ctx, api, q)
-}
-
 // NotServed reports whether a list failed because the cluster lacks the resource type.
 func NotServed(err error) bool { return rest.Code(err) == http.StatusNotFound }
 
 // A Selection applies the user's selectors to the resource being listed, but not to
 // related resources, such as the pods that are counted for each network.
 type Selection struct {
-	API   Finder
+	API   rest.Finder
 	Query rest.Query
 }
 

@@ -40,7 +40,7 @@ type clusterDoctor struct {
 func Cluster(ctx context.Context, api *rest.Client) (*Report, error) {
 	d := &clusterDoctor{Report: newReport(), api: api}
 	var err error
-	if d.nodes, err = cluster.List[corev1.Node](ctx, api, rest.Query{Resource: rest.Nodes()}); err != nil {
+	if d.nodes, err = rest.List[corev1.Node](ctx, api, rest.Query{Resource: rest.Nodes()}); err != nil {
 		return nil, err
 	}
 	d.nodes = slices.DeleteFunc(d.nodes, func(n corev1.Node) bool { return !cluster.Supported(&n) })

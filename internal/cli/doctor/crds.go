@@ -49,8 +49,7 @@ func (s schema) has(path ...string) bool {
 // checkCRDs checks the network driver's CRDs, if installed. Helm keeps existing CRDs, and Cilium's
 // versions may lack status.conditions.
 func (d *doctor) checkCRDs(ctx context.Context) {
-	api, ok := d.API.(fieldLister)
-	if !ok {
+	if d.API == nil {
 		return // checkPermissions reports the missing kubeconfig
 	}
 	const check = "definitions"
@@ -60,13 +59,13 @@ func (d *doctor) checkCRDs(ctx context.Context) {
 		{v2alpha1.ClusterConfigKind, v2alpha1.ClusterConfigResource},
 	} {
 		name := of.resource + "." + v2alpha1.Group
-		def, err := getCRD(ctx, api, name)
+		defs, err := rest.List[crd](ctx, d.API, rest.Query{Resource: rest.Definitions(), Fields: "metadata.name=" + name})
 		switch {
 		case err != nil:
 			d.skip("CRD %s: %v", name, err)
-		case def == nil:
+		case len(defs) == 0:
 		default:
-			served, supports := def.supports()
+			served, supports := defs[0].supports()
 			switch {
 			case !served:
 				d.add(ResultWarn, check, fmt.Sprintf("%s does not serve version %s", name, v2alpha1.Version), "replace it with deploy/crd-"+of.resource+".yaml")
@@ -81,25 +80,6 @@ func (d *doctor) checkCRDs(ctx context.Context) {
 	if fine > 0 {
 		d.ok(check, "%s of the network driver, with conditions", output.Count(fine, "CRD"))
 	}
-}
-
-// getCRD returns nil if the CRD is not installed.
-func getCRD(ctx context.Context, api fieldLister, name string) (*crd, error) {
-	all, err := api.Select(ctx, rest.Definitions(), "", "metadata.name="+name)
-	if err != nil {
-		return nil, err
-	}
-	for _, o := range all {
-		if o.Meta.Name != name {
-			continue
-		}
-		def := &crd{}
-		if err := json.Unmarshal(o.Raw, def); err != nil {
-			return nil, fmt.Errorf("decode CRD: %w", err)
-		}
-		return def, nil
-	}
-	return nil, nil
 }
 
 // supports reports whether the CRD serves Weft's API version and stores its conditions.

@@ -18,13 +18,8 @@ import (
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
-// fieldLister lists objects by field selector. *rest.Client implements it.
-type fieldLister interface {
-	Select(ctx context.Context, res rest.Resource, namespace, selector string) ([]rest.Object, error)
-}
-
 // ExplainNode checks a node using its agent's state and the API server. Either may be nil.
-func ExplainNode(ctx context.Context, name string, agent *debug.NodeAnswer, api fieldLister) *Report {
+func ExplainNode(ctx context.Context, name string, agent *debug.NodeAnswer, api *rest.Client) *Report {
 	c := newReport()
 	c.Node = name
 	switch {
@@ -50,9 +45,9 @@ func ExplainNode(ctx context.Context, name string, agent *debug.NodeAnswer, api 
 }
 
 // nodeObject checks the node's conditions.
-func (r *Report) nodeObject(ctx context.Context, name string, api fieldLister) {
+func (r *Report) nodeObject(ctx context.Context, name string, api *rest.Client) {
 	var node corev1.Node
-	objects, err := api.Select(ctx, rest.Nodes(), "", "metadata.name="+name)
+	objects, err := api.Find(ctx, rest.Query{Resource: rest.Nodes(), Fields: "metadata.name=" + name})
 	if len(objects) > 0 {
 		err = json.Unmarshal(objects[0].Raw, &node)
 	}
@@ -71,8 +66,8 @@ func (r *Report) nodeObject(ctx context.Context, name string, api fieldLister) {
 }
 
 // nodePods checks the node's agent pod and the network status of its other pods.
-func (r *Report) nodePods(ctx context.Context, name string, api fieldLister) {
-	objects, err := api.Select(ctx, rest.Pods(), "", "spec.nodeName="+name)
+func (r *Report) nodePods(ctx context.Context, name string, api *rest.Client) {
+	objects, err := api.Find(ctx, rest.Query{Resource: rest.Pods(), Fields: "spec.nodeName=" + name})
 	if err != nil {
 		r.skip("the node's pods: %v", err)
 		return

@@ -175,15 +175,11 @@ func (m *migration) checkObjects(ctx context.Context) {
 
 // pods returns the pods that request networks on this node, or on all nodes if its name is unknown.
 func (m *migration) pods(ctx context.Context) []rest.Object {
-	api, selects := m.API.(fieldLister)
-	node := cmp.Or(m.NodeName, m.Node)
-	var all []rest.Object
-	var err error
-	if node != "" && selects {
-		all, err = api.Select(ctx, rest.Pods(), "", "spec.nodeName="+node)
-	} else {
-		all, err = m.API.List(ctx, rest.Pods(), "")
+	q := rest.Query{Resource: rest.Pods()}
+	if node := cmp.Or(m.NodeName, m.Node); node != "" {
+		q.Fields = "spec.nodeName=" + node
 	}
+	all, err := m.API.Find(ctx, q)
 	if err != nil {
 		m.skip("pods, and whether Weft accepts their annotations: %v", err)
 		return nil

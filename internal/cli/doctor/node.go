@@ -23,20 +23,14 @@ import (
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
-// apiClient is the part of *rest.Client that the node checks need.
-type apiClient interface {
-	List(ctx context.Context, resource rest.Resource, namespace string) ([]rest.Object, error)
-	Allowed(ctx context.Context, a rest.Access, user string, groups ...string) (bool, error)
-}
-
 // Options configures the node checks. Paths are host paths. An empty path is taken from the agent,
 // then from the published configuration, then from the defaults.
 type Options struct {
 	// Root is the mount point of the node's file system. If it is set, only files are checked.
 	Root                                  string
 	ConfDir, BinDir, StateDir, KubeletDir string
-	Agent                                 get.Agent // optional
-	API                                   apiClient // optional
+	Agent                                 get.Agent    // optional
+	API                                   *rest.Client // optional
 	// ServiceAccount (namespace/name) selects whose permissions are checked instead of the caller's.
 	ServiceAccount string
 	// For Migrate, all optional: Multus' cache directory, its daemon's configuration file, and the

@@ -18,8 +18,8 @@ import (
 
 // nodeConfig applies the operator's rules to show which cluster configuration the node gets and which
 // ones conflict. It adds nothing if the network driver is not configured.
-func (r *Report) nodeConfig(ctx context.Context, name string, api fieldLister) {
-	configs, err := api.Select(ctx, rest.ClusterConfigs(), "", "")
+func (r *Report) nodeConfig(ctx context.Context, name string, api *rest.Client) {
+	configs, err := api.List(ctx, rest.ClusterConfigs(), "")
 	if cluster.NotServed(err) {
 		return
 	}
@@ -28,7 +28,7 @@ func (r *Report) nodeConfig(ctx context.Context, name string, api fieldLister) {
 		nodes, err = driverNodes(ctx, api)
 	}
 	if err == nil {
-		own, err = api.Select(ctx, rest.NodeConfigs(), "", "")
+		own, err = api.List(ctx, rest.NodeConfigs(), "")
 	}
 	if err != nil {
 		r.skip("the network driver's configurations: %v", err)
@@ -36,7 +36,7 @@ func (r *Report) nodeConfig(ctx context.Context, name string, api fieldLister) {
 	}
 	table := assign.New()
 	for _, o := range nodes {
-		table.SetNode(o.Meta.Name, get.Labels(o))
+		table.SetNode(o.Meta.Name, o.Meta.Labels)
 	}
 	for _, o := range configs {
 		var config v2alpha1.CiliumNetworkDriverClusterConfig
@@ -62,15 +62,15 @@ func (r *Report) nodeConfig(ctx context.Context, name string, api fieldLister) {
 }
 
 // driverNodes returns the CiliumNodes if there are any, or else the Nodes, as the operator does.
-func driverNodes(ctx context.Context, api fieldLister) ([]rest.Object, error) {
-	nodes, err := api.Select(ctx, rest.CiliumNodes(), "", "")
+func driverNodes(ctx context.Context, api *rest.Client) ([]rest.Object, error) {
+	nodes, err := api.List(ctx, rest.CiliumNodes(), "")
 	if err == nil && len(nodes) > 0 {
 		return nodes, nil
 	}
 	if err != nil && !cluster.NotServed(err) {
 		return nil, err
 	}
-	return api.Select(ctx, rest.Nodes(), "", "")
+	return api.List(ctx, rest.Nodes(), "")
 }
 
 // decision reports each cluster configuration that selects the node, then the node's own.

@@ -150,7 +150,7 @@ func (r *Report) checkHotPlugController(set rest.Object) bool {
 }
 
 func (d *clusterDoctor) checkCilium(ctx context.Context, namespace string) {
-	configs, err := cluster.List[corev1.ConfigMap](ctx, d.api, rest.Query{Resource: rest.ConfigMaps(), Namespace: namespace, Fields: "metadata.name=cilium-config"})
+	configs, err := rest.List[corev1.ConfigMap](ctx, d.api, rest.Query{Resource: rest.ConfigMaps(), Namespace: namespace, Fields: "metadata.name=cilium-config"})
 	if err != nil {
 		d.skip("Cilium's cni.exclusive setting: %v", err)
 	}

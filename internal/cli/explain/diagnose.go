@@ -88,7 +88,7 @@ func (d *Diagnosis) skip(what string, err error) {
 // examination holds what has been read about a pod.
 type examination struct {
 	*Diagnosis
-	api      cluster.Finder
+	api      rest.Finder
 	pod      *corev1.Pod
 	networks get.Pod
 	events   []event        // oldest first
@@ -98,7 +98,7 @@ type examination struct {
 }
 
 // examine finds out whether a pod that was read from the API server has its networks.
-func examine(ctx context.Context, api cluster.Finder, object rest.Object) (*examination, error) {
+func examine(ctx context.Context, api rest.Finder, object rest.Object) (*examination, error) {
 	pod := &corev1.Pod{}
 	if err := json.Unmarshal(object.Raw, pod); err != nil {
 		return nil, fmt.Errorf("decode pod %s: %w", object.Meta.Name, err)
@@ -156,7 +156,7 @@ func (ex *examination) attached() []netstatus.Entry {
 }
 
 // SandboxFailure returns the last failure in the events of a pod that has no sandbox, or nil.
-func SandboxFailure(ctx context.Context, api cluster.Finder, pod *corev1.Pod) *Failure {
+func SandboxFailure(ctx context.Context, api rest.Finder, pod *corev1.Pod) *Failure {
 	if hasSandbox(pod) {
 		return nil
 	}
@@ -217,7 +217,7 @@ func (ex *examination) checkRunningNode(ctx context.Context) {
 
 // nodeFailed attributes the failure to the node if that is not ready.
 func (ex *examination) nodeFailed(ctx context.Context) bool {
-	nodes, err := cluster.List[corev1.Node](ctx, ex.api, rest.Query{Resource: rest.Nodes(), Fields: "metadata.name=" + ex.Node})
+	nodes, err := rest.List[corev1.Node](ctx, ex.api, rest.Query{Resource: rest.Nodes(), Fields: "metadata.name=" + ex.Node})
 	if err != nil {
 		ex.skip("the node", err)
 	}

@@ -13,7 +13,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/weftnet/weft/internal/cause"
-	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/kube/rest"
@@ -35,11 +34,11 @@ func (ex *examination) readEvents(ctx context.Context) {
 }
 
 // podEvents returns a pod's events, oldest first.
-func podEvents(ctx context.Context, api cluster.Finder, pod *corev1.Pod) (events []event, _ error) {
+func podEvents(ctx context.Context, api rest.Finder, pod *corev1.Pod) (events []event, _ error) {
 	// The UID excludes the events of an earlier pod with the same name. The kubelet
 	// reports on a static pod under the UID in the mirror annotation.
 	uid := cmp.Or(pod.Annotations[corev1.MirrorPodAnnotationKey], string(pod.UID))
-	list, err := cluster.List[corev1.Event](ctx, api, rest.Query{Resource: rest.Events(), Namespace: pod.Namespace, Fields: "involvedObject.uid=" + uid})
+	list, err := rest.List[corev1.Event](ctx, api, rest.Query{Resource: rest.Events(), Namespace: pod.Namespace, Fields: "involvedObject.uid=" + uid})
 	for _, e := range list {
 		events = append(events, newEvent(e.Reason, e.Message, cause.FromAnnotations(e.Annotations), eventTime(&e)))
 	}
@@ -48,7 +47,7 @@ func podEvents(ctx context.Context, api cluster.Finder, pod *corev1.Pod) (events
 }
 
 // Conflicts describes each address for which another host answered when a pod with plan.ProbeAnnotation started.
-func Conflicts(ctx context.Context, api cluster.Finder, pod *corev1.Pod) (map[string]string, error) {
+func Conflicts(ctx context.Context, api rest.Finder, pod *corev1.Pod) (map[string]string, error) {
 	events, err := podEvents(ctx, api, pod)
 	conflicts := map[string]string{}
 	for _, e := range events {
@@ -108,7 +107,7 @@ func (ex *examination) linkFailure(network, ifName string) *Failure {
 }
 
 // LinkFailure returns the fault that a pod's events report for the host link of one interface, or nil.
-func LinkFailure(ctx context.Context, api cluster.Finder, pod *corev1.Pod, network, ifName string) *Failure {
+func LinkFailure(ctx context.Context, api rest.Finder, pod *corev1.Pod, network, ifName string) *Failure {
 	ex := &examination{Diagnosis: &Diagnosis{}, api: api, pod: pod}
 	ex.readEvents(ctx)
 	return ex.linkFailure(network, ifName)

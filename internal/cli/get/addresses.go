@@ -66,7 +66,7 @@ func (a *Address) Holder() string { return a.Kind + " " + a.Namespace + "/" + a.
 
 // ListAddresses lists the addresses that match r.Names, which are IPs, CIDRs or MACs.
 // It looks for duplicates in all namespaces if it may, even when r selects one.
-func ListAddresses(ctx context.Context, api cluster.Finder, r Request) (output.Result, error) {
+func ListAddresses(ctx context.Context, api rest.Finder, r Request) (output.Result, error) {
 	selector, err := labels.Parse(r.Labels)
 	if err != nil {
 		return output.Result{}, cli.Usagef("invalid --selector: %w", err)
@@ -114,7 +114,7 @@ func addressMatcher(query string) (func(Address) bool, error) {
 }
 
 // VisibleAddresses is Addresses for all namespaces. It falls back to one namespace if listing all is forbidden.
-func VisibleAddresses(ctx context.Context, api cluster.Finder, namespace string) (*AddressList, error) {
+func VisibleAddresses(ctx context.Context, api rest.Finder, namespace string) (*AddressList, error) {
 	l, err := Addresses(ctx, api, "")
 	if rest.Code(err) != http.StatusForbidden {
 		return l, err
@@ -130,9 +130,9 @@ func VisibleAddresses(ctx context.Context, api cluster.Finder, namespace string)
 
 // Addresses lists the addresses of pods, claims and VMIs and marks duplicates.
 // Only a failure to list pods is an error.
-func Addresses(ctx context.Context, api cluster.Finder, namespace string) (*AddressList, error) {
+func Addresses(ctx context.Context, api rest.Finder, namespace string) (*AddressList, error) {
 	l := &AddressList{Addresses: []Address{}, Unseen: []string{}}
-	pods, err := cluster.List[corev1.Pod](ctx, api, rest.Query{Resource: rest.Pods(), Namespace: namespace})
+	pods, err := rest.List[corev1.Pod](ctx, api, rest.Query{Resource: rest.Pods(), Namespace: namespace})
 	if err != nil {
 		return nil, err
 	}
@@ -144,12 +144,12 @@ func Addresses(ctx context.Context, api cluster.Finder, namespace string) (*Addr
 	for i := range pods {
 		l.addPod(&pods[i])
 	}
-	claims, err := cluster.List[addressedClaim](ctx, api, rest.Query{Resource: rest.ResourceClaims(), Namespace: namespace})
+	claims, err := rest.List[addressedClaim](ctx, api, rest.Query{Resource: rest.ResourceClaims(), Namespace: namespace})
 	optional("addresses of claims", err)
 	for i := range claims {
 		l.addClaim(&claims[i])
 	}
-	vmis, err := cluster.List[addressedVMI](ctx, api, rest.Query{Resource: rest.VMIs(), Namespace: namespace})
+	vmis, err := rest.List[addressedVMI](ctx, api, rest.Query{Resource: rest.VMIs(), Namespace: namespace})
 	optional("addresses of VMs", err)
 	reports := map[string]*snapshot.VM{}
 	if len(vmis) > 0 {

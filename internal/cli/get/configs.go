@@ -14,7 +14,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/weftnet/weft/api/v2alpha1"
-	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/operator/nodeconfig/assign"
@@ -115,22 +114,13 @@ func (l *ConfigList) WriteTable(w io.Writer) error {
 	return output.Table(w, rows)
 }
 
-// Labels returns an object's labels, or nil if they cannot be decoded.
-func Labels(o rest.Object) map[string]string {
-	var head struct{ Metadata metav1.ObjectMeta }
-	if json.Unmarshal(o.Raw, &head) != nil {
-		return nil
-	}
-	return head.Metadata.Labels
-}
-
 // ConfigOwner returns the cluster configuration that owns a node configuration, or "".
 func ConfigOwner(o rest.Object) string {
-	return assign.Owner(&metav1.ObjectMeta{Labels: Labels(o), Annotations: o.Meta.Annotations})
+	return assign.Owner(&metav1.ObjectMeta{Labels: o.Meta.Labels, Annotations: o.Meta.Annotations})
 }
 
 // ListConfigs lists the network driver's node configurations.
-func ListConfigs(ctx context.Context, api cluster.Finder, r Request) (output.Result, error) {
+func ListConfigs(ctx context.Context, api rest.Finder, r Request) (output.Result, error) {
 	l, err := Configs(ctx, r.Select(api, rest.NodeConfigs()))
 	if err != nil {
 		return output.Result{}, err

@@ -14,7 +14,6 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/agent/debug"
-	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/devices"
 	"github.com/weftnet/weft/internal/kube/rest"
@@ -287,7 +286,7 @@ func (l *ClaimList) WriteTable(w io.Writer) error {
 }
 
 // ListDevices lists published devices. Selectors apply to their ResourceSlices.
-func ListDevices(ctx context.Context, api cluster.Finder, r Request) (output.Result, error) {
+func ListDevices(ctx context.Context, api rest.Finder, r Request) (output.Result, error) {
 	l, err := Devices(ctx, Request{Labels: r.Labels, Fields: r.Fields}.Select(api, rest.ResourceSlices()))
 	if err != nil {
 		return output.Result{}, err
@@ -297,7 +296,7 @@ func ListDevices(ctx context.Context, api cluster.Finder, r Request) (output.Res
 }
 
 // ListClaims lists ResourceClaims from the API server.
-func ListClaims(ctx context.Context, api cluster.Finder, r Request) (output.Result, error) {
+func ListClaims(ctx context.Context, api rest.Finder, r Request) (output.Result, error) {
 	l, err := Claims(ctx, r.Select(api, rest.ResourceClaims()), r.Namespace)
 	if err != nil {
 		return output.Result{}, err

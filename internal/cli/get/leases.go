@@ -13,21 +13,21 @@ import (
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
-func listLeases(ctx context.Context, api cluster.Finder) ([]lease.Lease, error) {
-	return cluster.List[lease.Lease](ctx, api, rest.Query{Resource: lease.Resource()})
+func listLeases(ctx context.Context, api rest.Finder) ([]lease.Lease, error) {
+	return rest.List[lease.Lease](ctx, api, rest.Query{Resource: lease.Resource()})
 }
 
 // podAddress is an IP address of the pod "pod NAMESPACE/NAME".
 type podAddress struct{ pod, ip string }
 
 // AddLeases adds the leases of a network that is known to use them.
-func (l *AddressList) AddLeases(ctx context.Context, api cluster.Finder) {
+func (l *AddressList) AddLeases(ctx context.Context, api rest.Finder) {
 	l.expectLeases = true
 	l.addLeases(ctx, api)
 }
 
 // explainRemoval corrects why the addresses of a node without an agent are held. No agent will release them.
-func (l *AddressList) explainRemoval(ctx context.Context, api cluster.Finder, ended []int) {
+func (l *AddressList) explainRemoval(ctx context.Context, api rest.Finder, ended []int) {
 	if len(ended) == 0 {
 		return
 	}
@@ -61,7 +61,7 @@ func (l *AddressList) byPod() map[podAddress][]int {
 }
 
 // addLeases marks the leased addresses and adds those that no object reports.
-func (l *AddressList) addLeases(ctx context.Context, api cluster.Finder) {
+func (l *AddressList) addLeases(ctx context.Context, api rest.Finder) {
 	leases, err := listLeases(ctx, api)
 	if err != nil && l.expectLeases && !cluster.NotServed(err) {
 		l.Unseen = append(l.Unseen, "address leases: "+err.Error())

@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/validate"
@@ -111,7 +110,7 @@ func (l *NetworkList) rows() [][]string {
 }
 
 // ListNetworks lists NADs from the API server.
-func ListNetworks(ctx context.Context, api cluster.Finder, r Request) (output.Result, error) {
+func ListNetworks(ctx context.Context, api rest.Finder, r Request) (output.Result, error) {
 	l, err := Networks(ctx, r.Select(api, rest.NADs()), r.Namespace)
 	if err != nil {
 		return output.Result{}, err

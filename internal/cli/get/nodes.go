@@ -43,8 +43,8 @@ type Node struct {
 }
 
 // ListNodes lists the Linux nodes with the health of their agents.
-func ListNodes(ctx context.Context, api cluster.Finder, r Request) (output.Result, error) {
-	nodes, err := cluster.List[corev1.Node](ctx, api, r.Select(api, rest.Nodes()).Query)
+func ListNodes(ctx context.Context, api rest.Finder, r Request) (output.Result, error) {
+	nodes, err := rest.List[corev1.Node](ctx, api, r.Select(api, rest.Nodes()).Query)
 	if err != nil {
 		return output.Result{}, err
 	}

@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/netstatus"
@@ -182,7 +181,7 @@ func (l *PodList) rows() [][]string {
 }
 
 // ListPods lists pods from the API server.
-func ListPods(ctx context.Context, api cluster.Finder, r Request) (output.Result, error) {
+func ListPods(ctx context.Context, api rest.Finder, r Request) (output.Result, error) {
 	l, err := Pods(ctx, r.Select(api, rest.Pods()), r.Namespace, r.Names...)
 	if err != nil {
 		return output.Result{}, err

@@ -41,7 +41,7 @@ type Pool struct {
 }
 
 // ListPools lists the pools of the NADs that r selects.
-func ListPools(ctx context.Context, api cluster.Finder, r Request) (output.Result, error) {
+func ListPools(ctx context.Context, api rest.Finder, r Request) (output.Result, error) {
 	nads, err := r.Select(api, rest.NADs()).List(ctx, rest.NADs(), r.Namespace)
 	if err != nil {
 		return output.Result{}, err
@@ -116,7 +116,7 @@ func exactSize(s ipam.Set) *big.Int {
 }
 
 // CountLeases fills in the usage of the pools.
-func (l *PoolList) CountLeases(ctx context.Context, api cluster.Finder) error {
+func (l *PoolList) CountLeases(ctx context.Context, api rest.Finder) error {
 	leases, err := listLeases(ctx, api)
 	if err != nil {
 		return err

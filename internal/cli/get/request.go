@@ -21,7 +21,7 @@ type Request struct {
 }
 
 // Select returns a lister that applies the request's selectors to resource.
-func (r Request) Select(api cluster.Finder, resource rest.Resource) cluster.Selection {
+func (r Request) Select(api rest.Finder, resource rest.Resource) cluster.Selection {
 	q := rest.Query{Resource: resource, Labels: r.Labels, Fields: r.Fields}
 	if len(r.Names) == 1 {
 		q.Fields = strings.TrimPrefix(q.Fields+",metadata.name="+r.Names[0], ",")

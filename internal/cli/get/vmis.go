@@ -52,7 +52,7 @@ func AgentVMIs(ctx context.Context, a vmiAgent, namespace, name string) (*VMILis
 }
 
 // ListVMIs lists VMIs from the API server.
-func ListVMIs(ctx context.Context, api cluster.Finder, r Request) (output.Result, error) {
+func ListVMIs(ctx context.Context, api rest.Finder, r Request) (output.Result, error) {
 	return r.VMIResult(VMIs(ctx, r.Select(api, rest.VMIs()), r.Namespace, ""))
 }
 

@@ -107,7 +107,7 @@ func (s *snapshot) err() error {
 }
 
 // readSnapshot reads pods last, so that the pod of a new entry is never missing.
-func readSnapshot(ctx context.Context, api cluster.Finder, flatFile []byte) (*snapshot, error) {
+func readSnapshot(ctx context.Context, api rest.Finder, flatFile []byte) (*snapshot, error) {
 	s := &snapshot{}
 	var nads []nad
 	err := cmp.Or(
@@ -125,15 +125,15 @@ func readSnapshot(ctx context.Context, api cluster.Finder, flatFile []byte) (*sn
 }
 
 // list treats a missing CRD as an empty list.
-func list[T any](ctx context.Context, api cluster.Finder, resource rest.Resource, into *[]T) (err error) {
-	if *into, err = cluster.List[T](ctx, api, rest.Query{Resource: resource}); cluster.NotServed(err) {
+func list[T any](ctx context.Context, api rest.Finder, resource rest.Resource, into *[]T) (err error) {
+	if *into, err = rest.List[T](ctx, api, rest.Query{Resource: resource}); cluster.NotServed(err) {
 		return nil
 	}
 	return err
 }
 
-func readPods(ctx context.Context, api cluster.Finder) (map[string]pod, error) {
-	all, err := cluster.List[pod](ctx, api, rest.Query{Resource: rest.Pods()})
+func readPods(ctx context.Context, api rest.Finder) (map[string]pod, error) {
+	all, err := rest.List[pod](ctx, api, rest.Query{Resource: rest.Pods()})
 	live := map[string]pod{}
 	for _, p := range all {
 		if p.Spec.NodeName != "" && !facts.Finished(p.Status.Phase) {

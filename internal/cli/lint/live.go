@@ -23,7 +23,7 @@ import (
 type reader interface {
 	Pod(ctx context.Context, namespace, name string) (*rest.Object, error)
 	NAD(ctx context.Context, namespace, name string) (*rest.Object, error)
-	ResourceClaim(ctx context.Context, namespace, name string) (*rest.Object, error)
+	ResourceClaim(ctx context.Context, namespace, name string) ([]byte, error)
 }
 
 // live reads NADs from an API server. It keeps request errors apart, so that the user's missing
@@ -61,7 +61,7 @@ func (w *World) Fetch(ctx context.Context, namespace, name string) error {
 			continue // not generated yet
 		}
 		if claim, err := w.live.api.ResourceClaim(ctx, namespace, ref.name); err == nil {
-			w.Set.Add("answer.json", claim.Raw)
+			w.Set.Add("answer.json", claim)
 		} else {
 			w.unseen = append(w.unseen, "the parameters of "+ref.object()+": "+output.FirstError(err))
 		}

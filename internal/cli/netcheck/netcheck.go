@@ -16,6 +16,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
@@ -116,14 +117,13 @@ func (c *check) pods(ctx context.Context) ([]rest.Object, error) {
 }
 
 func (c *check) create(ctx context.Context, m *member) error {
-	body, err := json.Marshal(c.podSpec(m))
-	if err := cmp.Or(err, context.Cause(ctx)); err != nil {
+	if err := context.Cause(ctx); err != nil {
 		return err
 	}
 	// An interrupted request could still create the pod after cleanup has run.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
 	defer cancel()
-	err = c.api.CreatePod(ctx, c.Namespace, body)
+	err := c.api.Do(ctx, rest.Request{Method: http.MethodPost, Resource: rest.Pods(), Namespace: c.Namespace, Name: m.pod, Body: c.podSpec(m)}, nil)
 	m.created = rest.Code(err)/100 != 4 // only a rejection proves that there is no pod
 	return err
 }

@@ -83,7 +83,7 @@ func (c *check) selectNodes(ctx context.Context) ([]string, error) {
 	if len(c.Nodes) > 0 { // needs no permission to list nodes
 		return c.Nodes, nil
 	}
-	nodes, err := cluster.List[corev1.Node](ctx, c.api, rest.Query{Resource: rest.Nodes(), Labels: c.Selector})
+	nodes, err := rest.List[corev1.Node](ctx, c.api, rest.Query{Resource: rest.Nodes(), Labels: c.Selector})
 	if err != nil {
 		return nil, fmt.Errorf("%w; name the nodes with --node", err)
 	}

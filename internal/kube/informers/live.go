@@ -65,21 +65,12 @@ func get(ctx context.Context, api *clientrest.RESTClient, resource, namespace, n
 func (c *Cluster) ResourceClaim(ctx context.Context, namespace, name string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, liveTimeout)
 	defer cancel()
-	claim, err := c.api.JSON().WithoutRetries().ResourceClaim(ctx, namespace, name)
-	if err != nil {
-		return nil, err
-	}
-	return claim.Raw, nil
+	return c.api.JSON().WithoutRetries().ResourceClaim(ctx, namespace, name)
 }
 
 // ResourceSlices lists the slices of a driver on a node as JSON. "" matches any driver or node.
 func (c *Cluster) ResourceSlices(ctx context.Context, driver, node string) ([]json.RawMessage, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*liveTimeout) // there may be several pages
 	defer cancel()
-	slices, err := c.api.JSON().WithoutRetries().ResourceSlices(ctx, driver, node)
-	var all []json.RawMessage
-	for _, slice := range slices {
-		all = append(all, slice.Raw)
-	}
-	return all, err
+	return c.api.JSON().WithoutRetries().ResourceSlices(ctx, driver, node)
 }

@@ -107,10 +107,7 @@ func (c *Client) do(ctx context.Context, r call, out any) error {
 		if !c.retries(r, err, &renewed) {
 			return err
 		}
-		pause := backoff.Next()
-		if err.Status != nil {
-			pause = max(pause, err.Status.RetryAfter)
-		}
+		pause := max(backoff.Next(), err.RetryAfter())
 		if d, ok := ctx.Deadline(); ok && time.Until(d) < pause {
 			err.TimedOut = true // no time for a retry, so return the real error
 			return err

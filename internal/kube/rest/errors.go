@@ -4,6 +4,7 @@
 package rest
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -78,6 +79,9 @@ func (e *Error) Error() string {
 
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Err }
+
+// RetryAfter returns the delay that the server asked for, if any.
+func (e *Error) RetryAfter() time.Duration { return cmp.Or(e.Status, &Status{}).RetryAfter }
 
 // Code returns the HTTP status code in err, or 0.
 func Code(err error) int {

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/url"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -101,21 +102,11 @@ func (c *Client) List(ctx context.Context, res Resource, namespace string) ([]Ob
 	return c.Find(ctx, Query{Resource: res, Namespace: namespace})
 }
 
-// Select is List for the objects that a field selector ("spec.nodeName=a") matches.
-func (c *Client) Select(ctx context.Context, res Resource, namespace, selector string) ([]Object, error) {
-	return c.Find(ctx, Query{Resource: res, Namespace: namespace, Fields: selector})
-}
-
-// ResourceSlices lists the slices of a driver on a node. "" matches any driver or node.
-func (c *Client) ResourceSlices(ctx context.Context, driver, node string) ([]Object, error) {
-	var selectors []string
-	if driver != "" {
-		selectors = append(selectors, "spec.driver="+driver)
-	}
-	if node != "" {
-		selectors = append(selectors, "spec.nodeName="+node)
-	}
-	return c.Select(ctx, ResourceSlices(), "", strings.Join(selectors, ","))
+// ResourceSlices lists the slices of a driver on a node as JSON. "" matches any driver or node.
+func (c *Client) ResourceSlices(ctx context.Context, driver, node string) (all []json.RawMessage, err error) {
+	selectors := slices.DeleteFunc([]string{"spec.driver=" + driver, "spec.nodeName=" + node}, func(s string) bool { return strings.HasSuffix(s, "=") })
+	_, err = Each(ctx, c, Query{Resource: ResourceSlices(), Fields: strings.Join(selectors, ",")}, func(o Object) { all = append(all, o.Raw) })
+	return all, err
 }
 
 // A Change is the type of a watch event.

@@ -4,6 +4,7 @@
 package rest
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -25,6 +26,7 @@ type Meta struct {
 	Name              string            `json:"name"`
 	UID               string            `json:"uid"`
 	ResourceVersion   string            `json:"resourceVersion"`
+	Labels            map[string]string `json:"labels"`
 	DeletionTimestamp string            `json:"deletionTimestamp"`
 	Annotations       map[string]string `json:"annotations"`
 }
@@ -55,9 +57,10 @@ func (c *Client) NAD(ctx context.Context, namespace, name string) (*Object, erro
 	return c.getNamespaced(ctx, NADs(), namespace, name)
 }
 
-// ResourceClaim reads a claim.
-func (c *Client) ResourceClaim(ctx context.Context, namespace, name string) (*Object, error) {
-	return c.getNamespaced(ctx, ResourceClaims(), namespace, name)
+// ResourceClaim reads a claim as JSON.
+func (c *Client) ResourceClaim(ctx context.Context, namespace, name string) ([]byte, error) {
+	o, err := c.getNamespaced(ctx, ResourceClaims(), namespace, name)
+	return cmp.Or(o, &Object{}).Raw, err
 }
 
 func (c *Client) getNamespaced(ctx context.Context, res Resource, namespace, name string) (*Object, error) {
@@ -79,14 +82,6 @@ func (c *Client) Get(ctx context.Context, res Resource, namespace, name string) 
 		return nil, c.failed(r, nil, fmt.Errorf("%w: got %.64q %.64q", ErrGarbage, o.Kind, o.Meta.Namespace+"/"+o.Meta.Name))
 	}
 	return &o, nil
-}
-
-// CreatePod creates the pod encoded in body. It does not retry.
-func (c *Client) CreatePod(ctx context.Context, namespace string, body []byte) error {
-	return c.do(ctx, call{
-		verb: "create", object: "pod in namespace " + namespace, method: http.MethodPost,
-		path: Pods().path(namespace), contentType: "application/json", body: body, once: true,
-	}, nil)
 }
 
 // DeletePod starts the graceful deletion of a pod.

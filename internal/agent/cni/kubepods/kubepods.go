@@ -13,7 +13,6 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
-	"time"
 
 	"github.com/weftnet/weft/internal/agent/cni/applier"
 	"github.com/weftnet/weft/internal/agent/cni/linkwatch"
@@ -101,15 +100,10 @@ func (p Pods) Deleting(pod planner.PodRef) bool {
 func (p Pods) Annotate(ctx context.Context, pod planner.PodRef, annotation string, value func(old string) string) error {
 	err := p.Cluster.Annotate(ctx, pod, annotation, value)
 	switch {
-	case err == nil:
-		return nil
 	case rest.NotFound(err), errors.Is(err, informers.ErrReplaced):
 		return fmt.Errorf("%w: %w", podstatus.ErrGone, err)
 	case rest.Code(err) == http.StatusForbidden:
 		return fmt.Errorf("%w: %w", podstatus.ErrForbidden, err)
-	}
-	if e, ok := errors.AsType[*rest.Error](err); ok && e.Status != nil && e.Status.RetryAfter > 0 {
-		return &throttledError{err, e.Status.RetryAfter}
 	}
 	return err
 }
@@ -118,14 +112,3 @@ func (p Pods) Annotate(ctx context.Context, pod planner.PodRef, annotation strin
 func (p Pods) Emit(pod planner.PodRef, e planner.Event) {
 	p.Cluster.Event(pod, e.Type(), e.Reason, e.Message, e.Detail)
 }
-
-// throttledError is an API error that came with a Retry-After header.
-type throttledError struct {
-	error
-	after time.Duration
-}
-
-func (e *throttledError) Unwrap() error { return e.error }
-
-// RetryAfter returns the delay that the API server asked for.
-func (e *throttledError) RetryAfter() time.Duration { return e.after }

@@ -14,7 +14,6 @@ package apiserver
 
 import (
 	"context"
-	"encoding/json"
 	"sync"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
@@ -82,7 +81,7 @@ func (s *Source) Refresh(ctx context.Context, namespace, name string) (*plan.Pod
 func (s *Source) readPod(ctx context.Context, namespace, name string) (*rest.Object, error) {
 	o, err := s.client.Pod(ctx, namespace, name)
 	if err != nil {
-		return nil, s.wrap("pod "+namespace+"/"+name, "", err)
+		return nil, Wrap("pod "+namespace+"/"+name, "", err)
 	}
 	s.keep(o)
 	return o, nil
@@ -95,12 +94,8 @@ func (s *Source) keep(o *rest.Object) {
 }
 
 func planPod(o *rest.Object) *plan.Pod {
-	var pod struct {
-		Metadata struct{ Labels map[string]string }
-	}
-	_ = json.Unmarshal(o.Raw, &pod) // the API server has validated the labels
 	p := &plan.Pod{Namespace: o.Meta.Namespace, Name: o.Meta.Name, UID: o.Meta.UID, Annotations: o.Meta.Annotations}
-	p.SetLabels(pod.Metadata.Labels)
+	p.SetLabels(o.Meta.Labels)
 	return p
 }
 
@@ -117,7 +112,7 @@ func (s *Source) NAD(ctx context.Context, ref plan.NADRef) (plan.NAD, error) {
 	switch {
 	case rest.NotFound(err):
 	case err != nil:
-		return plan.NAD{}, s.wrap(object, "", err)
+		return plan.NAD{}, Wrap(object, "", err)
 	default:
 		config, err := facts.NADConfig(o.Raw)
 		if err != nil {
@@ -163,23 +158,7 @@ func (s *Source) claimed(ctx context.Context, ref *plan.Pod) (map[string][]strin
 	if err != nil {
 		return nil, err
 	}
-	return devices.ClaimReader{Claim: s.claim, Slices: s.slices, Wrap: s.wrap}.Devices(ctx, pod, names)
-}
-
-func (s *Source) claim(ctx context.Context, namespace, name string) ([]byte, error) {
-	o, err := s.client.ResourceClaim(ctx, namespace, name)
-	if err != nil {
-		return nil, err
-	}
-	return o.Raw, nil
-}
-
-func (s *Source) slices(ctx context.Context, driver, node string) (list []json.RawMessage, err error) {
-	objects, err := s.client.ResourceSlices(ctx, driver, node)
-	for _, o := range objects {
-		list = append(list, o.Raw)
-	}
-	return list, err
+	return devices.ClaimReader{Claim: s.client.ResourceClaim, Slices: s.client.ResourceSlices, Wrap: Wrap}.Devices(ctx, pod, names)
 }
 
 // Warnings implements planner.Source.

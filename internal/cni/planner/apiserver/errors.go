@@ -13,8 +13,8 @@ const maxText = 2 << 10
 
 func oneLine(err error) string { return cnierr.Bound(err.Error(), maxText) }
 
-// wrap converts a client error to a CNI error.
-func (s *Source) wrap(object, field string, err error) error {
+// Wrap converts the error of an API request to a CNI error.
+func Wrap(object, field string, err error) error {
 	code := cnierr.TryLater
 	if rest.Classify(err) == rest.Permanent {
 		code = cnierr.Config

@@ -36,7 +36,7 @@ func (s *Source) Annotate(ctx context.Context, pod planner.PodRef, annotation st
 	if _, described := errors.AsType[*cnierr.Error](err); described || err == nil {
 		return err
 	}
-	return s.wrap(pod.String(), "annotation "+annotation, err)
+	return Wrap(pod.String(), "annotation "+annotation, err)
 }
 
 // matchingPod returns o's metadata if it has the pod's UID. Otherwise it reads the pod again, and fails

@@ -25,8 +25,8 @@ import (
 	"github.com/weftnet/weft/internal/cni/devices"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
+	"github.com/weftnet/weft/internal/cni/planner/apiserver"
 	"github.com/weftnet/weft/internal/kube/informers"
-	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/wake"
 )
 
@@ -126,7 +126,7 @@ func (s *Source) Pod(ctx context.Context, namespace, name string) (*plan.Pod, er
 func (s *Source) Refresh(ctx context.Context, namespace, name string) (*plan.Pod, error) {
 	p, err := s.cluster.LivePod(ctx, namespace, name)
 	if err != nil {
-		return nil, wrap("pod "+namespace+"/"+name, "", err)
+		return nil, apiserver.Wrap("pod "+namespace+"/"+name, "", err)
 	}
 	return PlanPod(p), nil
 }
@@ -156,7 +156,7 @@ func (s *Source) NAD(ctx context.Context, ref plan.NADRef) (plan.NAD, error) {
 	if !ok || n.Large > 0 {
 		var err error
 		if n, ok, err = s.cluster.LiveNAD(ctx, ref.Namespace, ref.Name); err != nil {
-			return plan.NAD{}, wrap(object, "", err)
+			return plan.NAD{}, apiserver.Wrap(object, "", err)
 		}
 	}
 	switch {
@@ -199,26 +199,12 @@ func (s *Source) Annotate(ctx context.Context, pod planner.PodRef, annotation st
 	case err == nil:
 		return nil
 	case errors.Is(err, informers.ErrReplaced):
-		return &cnierr.Error{Code: cnierr.TryLater, Object: pod.String(), Field: "metadata.uid", Text: oneLine(err), Err: err}
+		return cnierr.New(cnierr.TryLater, pod.String(), "metadata.uid", "%w", err)
 	}
-	return wrap(pod.String(), "annotation "+annotation, err)
+	return apiserver.Wrap(pod.String(), "annotation "+annotation, err)
 }
 
 // Emit implements planner.Reporter.
 func (s *Source) Emit(pod planner.PodRef, e planner.Event) {
 	s.cluster.Event(pod, e.Type(), e.Reason, e.Message, e.Detail)
-}
-
-// maxText limits the quoted error text, in bytes.
-const maxText = 2 << 10
-
-func oneLine(err error) string { return cnierr.Bound(err.Error(), maxText) }
-
-// wrap converts an API error to a CNI error.
-func wrap(object, field string, err error) error {
-	code := cnierr.TryLater
-	if rest.Classify(err) == rest.Permanent {
-		code = cnierr.Config
-	}
-	return &cnierr.Error{Code: code, Object: object, Field: field, Text: oneLine(err), Err: err}
 }

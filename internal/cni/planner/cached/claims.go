@@ -8,6 +8,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/devices"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/planner/apiserver"
 )
 
 // claimed returns the devices of the pod's ResourceClaims. Claims and slices are not cached, because
@@ -18,7 +19,7 @@ func (s *Source) claimed(ctx context.Context, ref *plan.Pod) (map[string][]strin
 		return map[string][]string{}, err
 	}
 	_, driver := s.own(ref.UID)
-	r := devices.ClaimReader{Claim: s.cluster.ResourceClaim, Slices: s.cluster.ResourceSlices, Wrap: wrap, SkipDriver: driver}
+	r := devices.ClaimReader{Claim: s.cluster.ResourceClaim, Slices: s.cluster.ResourceSlices, Wrap: apiserver.Wrap, SkipDriver: driver}
 	return r.Devices(ctx, pod, names)
 }
 
@@ -39,7 +40,7 @@ func (s *Source) claims(ctx context.Context, ref *plan.Pod) (*devices.Pod, []str
 		if !cached {
 			var err error
 			if row, err = s.cluster.LivePod(ctx, ref.Namespace, ref.Name); err != nil {
-				return nil, nil, wrap(object, "", err)
+				return nil, nil, apiserver.Wrap(object, "", err)
 			}
 		}
 		if row.Claims == nil {
