@@ -4,7 +4,6 @@
 package main
 
 import (
-	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -51,9 +50,6 @@ Flags:
 Exit codes: 0 success, 1 failure, 2 invalid usage or configuration (nothing was changed).
 `
 
-// errHelp signals a request for the usage text.
-var errHelp = errors.New("help")
-
 // options is the parsed command line.
 type options struct {
 	command   string
@@ -70,7 +66,7 @@ func parse(args []string) (options, error) {
 	commands := []string{"run", "check-config", "install", "uninstall", "withdraw", "self-test", "dhcp-daemon"}
 	if len(args) > 0 && !strings.HasPrefix(args[0], "-") {
 		if args[0] == "help" {
-			return o, errHelp
+			return o, flag.ErrHelp
 		}
 		if !slices.Contains(commands, args[0]) {
 			return o, fmt.Errorf("unknown command %q; valid commands: %s", args[0], strings.Join(commands, ", "))
@@ -91,9 +87,6 @@ func parse(args []string) (options, error) {
 	flags.BoolVar(&o.force, "force", false, "")
 	flags.BoolVar(&o.version, "version", false, "")
 	if err := flags.Parse(args); err != nil {
-		if errors.Is(err, flag.ErrHelp) {
-			err = errHelp
-		}
 		return o, err
 	}
 	if flags.NArg() > 0 {

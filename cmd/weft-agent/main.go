@@ -9,6 +9,7 @@ package main
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -44,7 +45,7 @@ type host struct {
 func (h host) run(ctx context.Context, args []string) int {
 	o, err := parse(args)
 	switch {
-	case errors.Is(err, errHelp):
+	case errors.Is(err, flag.ErrHelp):
 		fmt.Fprint(h.stdout, usage)
 		return 0
 	case err != nil:

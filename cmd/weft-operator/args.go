@@ -4,7 +4,6 @@
 package main
 
 import (
-	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -62,9 +61,6 @@ Flags:
 Exit codes: 0 success, 1 failure (such as losing the lease), 2 invalid usage.
 `
 
-// errHelp means that --help was given.
-var errHelp = errors.New("help")
-
 // options holds the parsed flags.
 type options struct {
 	config  operator.Config
@@ -115,9 +111,6 @@ func parse(args []string, namespace string) (options, error) {
 	}
 	flags := flagsOf(&o)
 	if err := flags.Parse(args); err != nil {
-		if errors.Is(err, flag.ErrHelp) {
-			err = errHelp
-		}
 		return o, err
 	}
 	if flags.NArg() > 0 {

@@ -74,3 +74,11 @@ func qualify(arg, flag, fallback string) (namespace, name string, err error) {
 	}
 	return namespace, name, nil
 }
+
+// checkTimeout validates --timeout, if the command has that flag.
+func checkTimeout(cmd *cobra.Command) error {
+	if timeout, err := cmd.Flags().GetDuration("timeout"); err == nil && timeout <= 0 {
+		return cli.Usagef("--timeout must be positive, got %s", timeout)
+	}
+	return nil
+}

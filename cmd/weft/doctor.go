@@ -79,10 +79,7 @@ func (o *doctorOptions) run(cmd *cobra.Command, _ []string) error {
 	if o.nic != "" {
 		return describeNIC(cmd, o.nic, o.output)
 	}
-	ctx, cancel, err := o.context(cmd)
-	if err != nil {
-		return err
-	}
+	ctx, cancel := o.context(cmd)
 	defer cancel()
 	c, err := o.check(ctx)
 	if err != nil {

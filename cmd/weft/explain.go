@@ -122,16 +122,13 @@ func (o *explainOptions) live(cmd *cobra.Command, kind, target string) error {
 		return err
 	}
 	if kind == "vmi" {
-		return o.vmi(cmd, namespace+"/"+name)
+		return o.vmi(cmd, namespace, name)
 	}
 	return o.pod(cmd, namespace, name)
 }
 
 func (o *explainOptions) pod(cmd *cobra.Command, namespace, name string) error {
-	ctx, cancel, err := o.context(cmd)
-	if err != nil {
-		return err
-	}
+	ctx, cancel := o.context(cmd)
 	defer cancel()
 	show := func(e *explain.Explanation, err error) error {
 		if err != nil {
@@ -162,10 +159,7 @@ func (o *explainOptions) pod(cmd *cobra.Command, namespace, name string) error {
 }
 
 func (o *explainOptions) node(cmd *cobra.Command, name string) error {
-	ctx, cancel, err := o.context(cmd)
-	if err != nil {
-		return err
-	}
+	ctx, cancel := o.context(cmd)
 	defer cancel()
 	var state *debug.NodeAnswer
 	if agent := o.agent(); agent != nil {

@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"sync"
@@ -144,10 +143,7 @@ func (o *getOptions) list(cmd *cobra.Command, r resource, names []string) error 
 		return err
 	}
 	printer.NoHeaders = o.noHeaders
-	ctx, cancel, err := o.context(cmd)
-	if err != nil {
-		return err
-	}
+	ctx, cancel := o.context(cmd)
 	defer cancel()
 	if o.all {
 		o.namespace = ""
@@ -255,15 +251,4 @@ func (o *getOptions) addresses() *cobra.Command {
 		return o.list(cmd, r, args)
 	}
 	return cmd
-}
-
-func (o *getOptions) check() error {
-	if o.output != "table" && o.output != "json" && o.output != "yaml" {
-		return cli.Usagef("unknown output %q: table, json or yaml", o.output)
-	}
-	return nil
-}
-
-func (o *getOptions) write(w io.Writer, v any, table func(io.Writer) error) error {
-	return write(w, o.output, v, table, false)
 }

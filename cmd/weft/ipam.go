@@ -82,10 +82,7 @@ Exit codes: 0 done, 1 the node is ready, the release was not confirmed or a requ
 			if len(args) != 1 || len(validation.IsDNS1123Subdomain(args[0])) > 0 {
 				return cli.Usagef("expected the name of one node, got %q", args)
 			}
-			ctx, cancel, err := f.context(cmd)
-			if err != nil {
-				return err
-			}
+			ctx, cancel := f.context(cmd)
 			defer cancel()
 			client, err := f.client()
 			if err != nil {

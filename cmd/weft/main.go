@@ -41,7 +41,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	started := false
-	root.PersistentPreRun = func(*cobra.Command, []string) { started = true }
+	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { started = true; return checkTimeout(cmd) }
 	cmd, err := root.ExecuteContextC(ctx)
 	_, usage := errors.AsType[*cli.UsageError](err)
 	switch {

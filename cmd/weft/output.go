@@ -6,15 +6,17 @@ package main
 import (
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 
 	"github.com/weftnet/weft/internal/cli"
 	"github.com/weftnet/weft/internal/cli/output"
 )
 
-// outputs validates -o for commands that support only table and json.
-func outputs(format string) error {
-	if format != "table" && format != "json" {
-		return cli.Usagef("unknown output %q: table or json", format)
+// outputs validates -o for commands that support only table, json and the formats in more.
+func outputs(format string, more ...string) error {
+	if all := append([]string{"table", "json"}, more...); !slices.Contains(all, format) {
+		return cli.Usagef("unknown output %q: %s or %s", format, strings.Join(all[:len(all)-1], ", "), all[len(all)-1])
 	}
 	return nil
 }

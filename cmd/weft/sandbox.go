@@ -6,9 +6,7 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"time"
@@ -16,7 +14,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weftnet/weft/internal/cli"
-	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cli/sandbox"
 )
 
@@ -60,11 +57,8 @@ Exit codes: 0 success, 1 a pod or probe failed, 2 invalid usage.`,
 			if opts.Input, err = inputOptions(cmd, paths); err != nil {
 				return err
 			}
-			if output != "table" && output != "json" {
-				return cli.Usagef("unknown output %q: table or json", output)
-			}
-			if opts.Timeout <= 0 {
-				return cli.Usagef("--timeout must be positive, not %s", opts.Timeout)
+			if err := outputs(output); err != nil {
+				return err
 			}
 			self, err := os.Executable()
 			if err != nil {
@@ -83,7 +77,7 @@ Exit codes: 0 success, 1 a pod or probe failed, 2 invalid usage.`,
 			if output == "json" { // keep the instructions out of the JSON
 				fmt.Fprint(cmd.ErrOrStderr(), report.Kept())
 			}
-			return show(cmd.OutOrStdout(), output, report)
+			return write(cmd.OutOrStdout(), output, report, report.WriteTable, !report.OK())
 		},
 	}
 	flags := cmd.Flags()
@@ -110,10 +104,7 @@ func newSandboxDown() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := report.WriteEnd(cmd.OutOrStdout()); err != nil {
-				return err
-			}
-			return found(report)
+			return write(cmd.OutOrStdout(), "table", report, report.WriteEnd, !report.OK())
 		},
 	}
 	stateFlag(cmd, &state)
@@ -140,24 +131,4 @@ func newSandboxInside() *cobra.Command {
 			return nil
 		},
 	}
-}
-
-func show(w io.Writer, format string, r *sandbox.Report) error {
-	if format == "json" {
-		encoder := json.NewEncoder(output.JSON(w))
-		encoder.SetIndent("", "  ")
-		if err := encoder.Encode(r); err != nil {
-			return fmt.Errorf("write report: %w", err)
-		}
-	} else if err := r.WriteTable(w); err != nil {
-		return err
-	}
-	return found(r)
-}
-
-func found(r *sandbox.Report) error {
-	if !r.OK() {
-		return errFound
-	}
-	return nil
 }

@@ -66,12 +66,9 @@ func (s *sources) config() cluster.Config {
 
 func (s *sources) client() (*rest.Client, error) { return s.config().Client() }
 
-func (s *sources) context(cmd *cobra.Command) (context.Context, context.CancelFunc, error) {
-	if s.timeout <= 0 {
-		return nil, nil, cli.Usagef("--timeout must be positive, got %s", s.timeout)
-	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), s.timeout)
-	return ctx, cancel, nil
+// context applies --timeout, which the root command has validated.
+func (s *sources) context(cmd *cobra.Command) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(cmd.Context(), s.timeout)
 }
 
 // agent returns a client for --socket, or for the default socket if it exists, or nil.

@@ -34,10 +34,7 @@ Exit codes: 0 success, 1 the agent is unreachable or its network driver is disab
 			if s.config().Explicit() {
 				return cli.Usagef("statedb reads from the agent, not the API server; run it on the node")
 			}
-			ctx, cancel, err := s.context(cmd)
-			if err != nil {
-				return err
-			}
+			ctx, cancel := s.context(cmd)
 			defer cancel()
 			client := debug.NewClient(cmp.Or(s.socket, defaultSocket))
 			defer client.Close()

@@ -43,8 +43,7 @@ Exit codes: 0 success (even with warnings), 1 invalid bundle, 2 invalid usage.`,
 		Example: "  weft vmi replay -f vm.yaml\n  weft vmi replay -f examples/virtual-machine.yaml --explain\n  weft vmi replay -f vm.yaml -o json",
 		Args:    noArgs("; pass the bundle with -f"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			o := getOptions{output: output, namespace: "-"}
-			if err := o.check(); err != nil {
+			if err := outputs(output, "yaml"); err != nil {
 				return err
 			}
 			b, err := readBundle(cmd, file)
@@ -55,7 +54,7 @@ Exit codes: 0 success (even with warnings), 1 invalid bundle, 2 invalid usage.`,
 				fmt.Fprintln(cmd.ErrOrStderr(), "weft: the bundle has no domainXML; showing the previous status")
 			}
 			out := b.Replay(explain)
-			return o.write(cmd.OutOrStdout(), out, out.WriteTable)
+			return write(cmd.OutOrStdout(), output, out, out.WriteTable, false)
 		},
 	}
 	flags := cmd.Flags()

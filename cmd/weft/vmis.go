@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -62,10 +61,7 @@ func (o *getOptions) listLibvirt(cmd *cobra.Command, r resource, uri string, nam
 		return err
 	}
 	printer.NoHeaders = o.noHeaders
-	ctx, cancel, err := o.context(cmd)
-	if err != nil {
-		return err
-	}
+	ctx, cancel := o.context(cmd)
 	defer cancel()
 	l := &listing{cmd: cmd, resource: r, printer: printer, request: get.Request{Names: names}}
 	return l.print(l.request.VMIResult(get.LibvirtVMIs(ctx, local.Dial, local.Name, perDomain)))
@@ -73,10 +69,7 @@ func (o *getOptions) listLibvirt(cmd *cobra.Command, r resource, uri string, nam
 
 // findVMI queries the local agent if there is one, and otherwise the API server.
 func (s *sources) findVMI(cmd *cobra.Command, namespace, name string) (*get.VMIList, error) {
-	ctx, cancel, err := s.context(cmd)
-	if err != nil {
-		return nil, err
-	}
+	ctx, cancel := s.context(cmd)
 	defer cancel()
 	var list *get.VMIList
 	done, err := s.queryLocalAgent(cmd, func(agent *debug.Client) (err error) {
@@ -94,36 +87,17 @@ func (s *sources) findVMI(cmd *cobra.Command, namespace, name string) (*get.VMIL
 	return get.VMIs(ctx, get.Request{Names: []string{name}}.Select(client, rest.VMIs()), namespace, name)
 }
 
-// vmiArgument parses NAMESPACE/NAME.
-func vmiArgument(arg string) (namespace, name string, err error) {
-	namespace, name, ok := strings.Cut(arg, "/")
-	if !ok || namespace == "" || name == "" || strings.Contains(name, "/") {
-		return "", "", cli.Usagef("invalid VMI name %q: use NAMESPACE/NAME", arg)
-	}
-	return namespace, name, nil
-}
-
 // vmi runs explain vmi.
-func (o *explainOptions) vmi(cmd *cobra.Command, arg string) error {
-	namespace, name, err := vmiArgument(arg)
-	if err != nil {
-		return err
-	}
+func (o *explainOptions) vmi(cmd *cobra.Command, namespace, name string) error {
 	list, err := o.findVMI(cmd, namespace, name)
 	if err != nil {
 		return err
 	}
-	e, err := list.Explain(arg)
+	e, err := list.Explain(namespace + "/" + name)
 	if err != nil {
 		return err
 	}
-	if err := write(cmd.OutOrStdout(), o.output, e, e.WriteTable, false); err != nil {
-		return err
-	}
-	if !e.OK {
-		return errFound
-	}
-	return nil
+	return write(cmd.OutOrStdout(), o.output, e, e.WriteTable, !e.OK)
 }
 
 // record reads a bundle from the agent, or from a file.
@@ -136,14 +110,11 @@ func (s *sources) record(cmd *cobra.Command, args []string, file string) (*bundl
 	case file != "":
 		return nil, cli.Usagef("specify either NAMESPACE/NAME or -f, not both")
 	}
-	namespace, name, err := vmiArgument(args[0])
+	namespace, name, err := qualify(args[0], "", "")
 	if err != nil {
-		return nil, err
+		return nil, cli.Usagef("invalid VMI name %q: use NAMESPACE/NAME", args[0])
 	}
-	ctx, cancel, err := s.context(cmd)
-	if err != nil {
-		return nil, err
-	}
+	ctx, cancel := s.context(cmd)
 	defer cancel()
 	agent := debug.NewClient(cmp.Or(s.socket, defaultSocket))
 	defer agent.Close()

@@ -73,12 +73,13 @@ func newPlan(out plan.Output, err error) Plan {
 		return p
 	}
 	for i := range out.Plan.Attachments {
-		p.Attachments = append(p.Attachments, planned(&out.Plan.Attachments[i]))
+		p.Attachments = append(p.Attachments, NewPlanned(&out.Plan.Attachments[i]))
 	}
 	return p
 }
 
-func planned(a *plan.Attachment) Planned {
+// NewPlanned converts an attachment of a plan.
+func NewPlanned(a *plan.Attachment) Planned {
 	p := Planned{
 		Network: a.Network, Interface: a.IfName, Plugins: []string{}, IPAM: []string{},
 		RuntimeConfig: a.RuntimeConfig, Args: a.Args, Device: a.DeviceID,

@@ -164,10 +164,7 @@ func (d *clusterDoctor) checkPlugins() {
 		}
 	}
 	for _, plugin := range slices.Sorted(maps.Keys(lacking)) {
-		result := ResultWarn // the network may be meant for other nodes, or the IPAM type may be built in
-		if d.podWaits(lacking[plugin], needed[plugin]) {
-			result = ResultFault
-		}
+		result := faultIf(d.podWaits(lacking[plugin], needed[plugin])) // the network may be meant for other nodes, or the IPAM type may be built in
 		d.addAt(result, "plugins", "plugin "+plugin, "", "is missing on "+output.Some(lacking[plugin])+"; needed by "+output.Some(needed[plugin]), explain.InstallPlugins)
 	}
 	if len(unknown) > 0 {

@@ -201,10 +201,7 @@ func (d *doctor) checkMultus() {
 			d.add(ResultWarn, check, path+" belongs to Multus", "delete Multus' DaemonSet, then remove this path")
 		}
 	}
-	own := d.own
-	if own == nil {
-		own = netconf.Defaults()
-	}
+	own := cmp.Or(d.own, netconf.Defaults())
 	left, err := multuscache.List(d.root.path(own.CNIDir))
 	switch {
 	case err != nil:
@@ -234,10 +231,8 @@ func (d *doctor) checkCilium() {
 			continue
 		}
 		path := filepath.Join(d.ConfDir, e.Name())
-		c, result := d.readNodeConf(path), ResultWarn // may date from before the setting was changed
-		if c.weft() && !slices.ContainsFunc(d.files, nodeConf.weft) {
-			result = ResultFault
-		}
+		c := d.readNodeConf(path)
+		result := faultIf(c.weft() && !slices.ContainsFunc(d.files, nodeConf.weft)) // the copy may predate the setting's change
 		if c.weft() || c.multus() {
 			d.addAt(result, "cilium", "file "+path, "", "Cilium disabled "+original+" by renaming it", ciliumRemedy+", then delete this file")
 		}

@@ -83,10 +83,7 @@ func (d *clusterDoctor) checkHostLinks() {
 			d.ok(linksCheck, "network %s uses %s", network, output.Some(found))
 		}
 		if len(lacking) > 0 {
-			result := ResultWarn // the network may be meant for other nodes
-			if len(found)+len(unknown) == 0 || d.podWaits(lacking, []string{network}) {
-				result = ResultFault
-			}
+			result := faultIf(len(found)+len(unknown) == 0 || d.podWaits(lacking, []string{network})) // the network may be meant for other nodes
 			d.addAt(result, linksCheck, "NetworkAttachmentDefinition "+network, "annotation "+hostlink.Annotation, "matches no link, or several, on "+output.Some(lacking),
 				"add the link's name to the annotation; the Helm value placement.enabled=true keeps pods off nodes without the link")
 		}

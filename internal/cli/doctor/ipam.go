@@ -58,10 +58,7 @@ func (d *clusterDoctor) checkIPAMEnabled(networks []string) {
 }
 
 func (r *Report) ipamDisabled(nodes string, n need) {
-	result := ResultWarn
-	if n.fault {
-		result = ResultFault
-	}
+	result := faultIf(n.fault)
 	r.add(result, ipamCheck, "weft-ipam is disabled on "+nodes+"; needed by "+output.Some(n.by), get.EnableIPAM)
 }
 

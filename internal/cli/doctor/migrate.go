@@ -199,10 +199,7 @@ func (m *migration) compareKey(check, key, raw string, own *netconf.Object) bool
 	if have, ok := own.Get(key); ok && compact(string(have)) == compact(raw) {
 		return true
 	}
-	result := ResultWarn
-	if slices.Contains(criticalKeys(), key) {
-		result = ResultFault
-	}
+	result := faultIf(slices.Contains(criticalKeys(), key))
 	m.addAt(result, check, m.from[key], key, "is "+compact(raw)+", but Weft has a different value", remedy)
 	return false
 }

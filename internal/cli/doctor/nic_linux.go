@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"golang.org/x/sys/unix"
 
@@ -139,41 +138,31 @@ func release() string {
 
 // WriteTable prints the NIC and its VFs.
 func (n *NIC) WriteTable(w io.Writer) error {
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	driver := n.Driver
-	if n.DriverVersion != "" {
-		driver += " " + n.DriverVersion
-	}
-	for _, line := range [][2]string{
-		{"kernel", n.Kernel},
-		{"interface", n.Interface},
-		{"PCI address", n.PCIAddress + " (" + n.Vendor + ":" + n.Device + ")"},
-		{"driver", driver},
-		{"switch mode", n.SwitchMode},
-		{"NUMA node", fmt.Sprint(n.NUMANode)},
-		{"PCIe root", n.PCIeRoot},
-		{"IOMMU", map[bool]string{true: "yes", false: "no (VFs cannot be bound to vfio-pci)"}[n.IOMMU]},
-		{"virtual functions", n.counts()},
-	} {
-		fmt.Fprintf(t, "%s:\t%s\n", line[0], output.Cell(line[1]))
-	}
-	if err := t.Flush(); err != nil {
-		return err
+	p := output.Page{W: w}
+	p.Table([][]string{
+		{"kernel:", n.Kernel},
+		{"interface:", n.Interface},
+		{"PCI address:", n.PCIAddress + " (" + n.Vendor + ":" + n.Device + ")"},
+		{"driver:", n.Driver + " " + n.DriverVersion},
+		{"switch mode:", n.SwitchMode},
+		{"NUMA node:", fmt.Sprint(n.NUMANode)},
+		{"PCIe root:", n.PCIeRoot},
+		{"IOMMU:", map[bool]string{true: "yes", false: "no (VFs cannot be bound to vfio-pci)"}[n.IOMMU]},
+		{"virtual functions:", n.counts()},
+	})
+	rows := [][]string{{"VF", "PCI ADDRESS", "DRIVER", "INTERFACE", "IOMMU GROUP", "MAC", "VLAN", "QOS", "TRUST", "SPOOF CHECK"}}
+	for _, vf := range n.VFs {
+		rows = append(rows, []string{
+			fmt.Sprint(vf.ID), vf.PCIAddress, output.Dash(vf.Driver), output.Dash(vf.Interface), output.Dash(vf.IOMMUGroup),
+			output.Dash(vf.MAC), fmt.Sprint(vf.VLAN), fmt.Sprint(vf.QoS), onOff(vf.Trust), onOff(vf.Spoof),
+		})
 	}
 	if len(n.VFs) > 0 {
-		fmt.Fprintln(t, "\nVF\tPCI ADDRESS\tDRIVER\tINTERFACE\tIOMMU GROUP\tMAC\tVLAN\tQOS\tTRUST\tSPOOF CHECK")
+		p.Line("")
+		p.Table(rows)
 	}
-	for _, vf := range n.VFs {
-		fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%s\t%s\t%d\t%d\t%s\t%s\n", vf.ID, output.Cell(vf.PCIAddress), output.Dash(output.Cell(vf.Driver)), output.Dash(output.Cell(vf.Interface)), output.Dash(output.Cell(vf.IOMMUGroup)),
-			output.Dash(vf.MAC), vf.VLAN, vf.QoS, onOff(vf.Trust), onOff(vf.Spoof))
-	}
-	if len(n.Problems) > 0 {
-		fmt.Fprintln(t, "\nErrors:")
-	}
-	for _, p := range n.Problems {
-		fmt.Fprintln(t, "  "+output.Cell(p))
-	}
-	return t.Flush()
+	p.List("\nErrors:", n.Problems)
+	return p.Err
 }
 
 func (n *NIC) counts() string {

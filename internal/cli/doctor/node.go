@@ -95,10 +95,7 @@ func (d *doctor) choosePaths() {
 	if d.state != nil {
 		paths = d.state.State.Paths
 	}
-	own := d.own
-	if own == nil {
-		own = netconf.Defaults()
-	}
+	own := cmp.Or(d.own, netconf.Defaults())
 	d.BinDir = cmp.Or(d.BinDir, paths.BinDir, own.BinDir)
 	d.StateDir = cmp.Or(d.StateDir, paths.StateDir, own.StateDir)
 	d.KubeletDir = cmp.Or(d.KubeletDir, paths.KubeletDir, own.KubeletDir, defaultKubeletDir)

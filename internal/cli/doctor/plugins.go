@@ -73,12 +73,9 @@ func (d *doctor) findPlugins(needs needs) {
 			found++
 			continue
 		}
-		result, remedy := ResultWarn, explain.InstallPlugins
+		result, remedy := faultIf(n.fault), explain.InstallPlugins
 		if n.maybeBuiltIn {
 			remedy = "install the IPAM plugin, unless the network's main plugin implements this IPAM type itself"
-		}
-		if n.fault {
-			result = ResultFault
 		}
 		d.add(result, "plugins", fmt.Sprintf("%v; needed by %s", err, output.Some(n.by)), remedy)
 	}

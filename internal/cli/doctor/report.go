@@ -21,6 +21,14 @@ const (
 	ResultFault = "fault"
 )
 
+// faultIf returns ResultFault if pods are affected, and otherwise ResultWarn.
+func faultIf(affected bool) string {
+	if affected {
+		return ResultFault
+	}
+	return ResultWarn
+}
+
 // A Check is one finding.
 type Check struct {
 	Check  string  `json:"check"` // stable name, such as "conf order"
@@ -70,12 +78,7 @@ func (r *Report) WriteTable(w io.Writer) error {
 			p.Line("       fix: %s", remedy)
 		}
 	}
-	if len(r.Unseen) > 0 {
-		p.Line("Not checked:")
-	}
-	for _, text := range r.Unseen {
-		p.Line("  %s", text)
-	}
+	p.List("Not checked:", r.Unseen)
 	return p.Err
 }
 

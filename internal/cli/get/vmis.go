@@ -327,11 +327,6 @@ func (e *VMIExplanation) WriteTable(w io.Writer) error {
 			p.Line("note: %s", output.OneLine(note))
 		}
 	}
-	if len(e.Unseen) > 0 {
-		p.Line("Not checked:")
-	}
-	for _, text := range e.Unseen {
-		p.Line("  %s", text)
-	}
+	p.List("Not checked:", e.Unseen)
 	return p.Err
 }

@@ -167,10 +167,7 @@ func (w *World) run(ctx context.Context, pod *manifests.Pod) (plan.Output, []str
 }
 
 func (w *World) explainPod(ctx context.Context, pod manifests.Pod, binPath string) (PodPlan, []string) {
-	p := PodPlan{
-		Namespace: pod.Namespace, Name: pod.Name,
-		Decisions: []Decision{}, Attachments: []Attachment{}, Faults: []Finding{}, Warnings: []Finding{},
-	}
+	p := newPodPlan(pod.Namespace, pod.Name)
 	if w.live == nil {
 		p.Source = &Source{File: pod.Place.File, Line: pod.Place.Line}
 	}
@@ -187,7 +184,7 @@ func (w *World) explainPod(ctx context.Context, pod manifests.Pod, binPath strin
 	}
 	if out.Plan != nil {
 		for i := range out.Plan.Attachments {
-			p.Attachments[i].fill(&out.Plan.Attachments[i])
+			p.Attachments[i].fill(debug.NewPlanned(&out.Plan.Attachments[i]))
 		}
 	}
 	for _, f := range validate.Findings(out.Warnings, err) {
@@ -231,18 +228,13 @@ func (p *PodPlan) decide(d plan.Decision, source *Source) {
 }
 
 // fill copies the fields that only a complete plan has.
-func (a *Attachment) fill(planned *plan.Attachment) {
-	a.RuntimeConfig, a.Args, a.Device = planned.RuntimeConfig, planned.Args, planned.DeviceID
-	for _, g := range planned.Gateways {
-		a.Gateways = append(a.Gateways, g.String())
-	}
-	a.Plugins = []string{}
-	for _, plugin := range planned.Conf.Plugins {
-		a.Plugins = append(a.Plugins, plugin.Type)
-		if plugin.IPAM != "" {
-			a.ipam = append(a.ipam, plugin.IPAM)
-		}
-	}
+func (a *Attachment) fill(p debug.Planned) {
+	a.Network, a.Interface, a.Plugins, a.ipam = p.Network, p.Interface, append([]string{}, p.Plugins...), p.IPAM
+	a.RuntimeConfig, a.Args, a.Gateways, a.Device = p.RuntimeConfig, p.Args, p.Gateways, p.Device
+}
+
+func newPodPlan(namespace, name string) PodPlan {
+	return PodPlan{Namespace: namespace, Name: name, Decisions: []Decision{}, Attachments: []Attachment{}, Faults: []Finding{}, Warnings: []Finding{}}
 }
 
 // findPlugins checks that each plugin binary exists, as weft-cni does. A missing IPAM plugin is only a

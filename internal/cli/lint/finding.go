@@ -6,10 +6,8 @@ package lint
 import (
 	"bytes"
 	"fmt"
-	"io"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 	"github.com/weftnet/weft/internal/rule"
@@ -48,14 +46,13 @@ func newFinding(f rule.Finding, source *Source) Finding {
 	return Finding{Severity: f.Severity, Rule: f.Rule, Source: source, Object: f.Object, Field: f.Field, Text: f.Text, Code: f.Code}
 }
 
-// Write prints a finding in the file:line format that editors recognise.
-func (f Finding) Write(w io.Writer) error {
+// String formats a finding in the file:line format that editors recognise.
+func (f Finding) String() string {
 	text := string(f.Severity) + ": " + (&cnierr.Error{Object: f.Object, Field: f.Field, Text: f.Text}).Error() + f.Rule.Suffix()
 	if f.Source != nil {
-		text = f.Source.String() + ": " + text
+		return f.Source.String() + ": " + text
 	}
-	_, err := fmt.Fprintln(w, output.Cell(text))
-	return err
+	return text
 }
 
 // locate adds the position to a finding about a pod, NAD or CNI configuration.

@@ -124,10 +124,7 @@ func ExplainByAgent(ctx context.Context, a get.Agent, namespace, name, binPath s
 
 // planned converts an agent's plan.
 func planned(namespace, name string, answer *debug.Plan) PodPlan {
-	p := PodPlan{
-		Namespace: namespace, Name: name,
-		Decisions: []Decision{}, Attachments: []Attachment{}, Faults: []Finding{}, Warnings: []Finding{},
-	}
+	p := newPodPlan(namespace, name)
 	for _, d := range answer.Decisions {
 		if d.Attachment <= plan.MaxNetworks { // ignore indexes that no valid plan has
 			p.decide(plan.Decision{Attachment: d.Attachment, Subject: plan.Subject(d.Subject), Value: d.Value, Reason: d.Reason}, nil)
@@ -137,10 +134,7 @@ func planned(namespace, name string, answer *debug.Plan) PodPlan {
 		if i == len(p.Attachments) {
 			p.Attachments = append(p.Attachments, Attachment{Default: i == 0, Decisions: []Decision{}})
 		}
-		to := &p.Attachments[i]
-		to.Network, to.Interface, to.Plugins = a.Network, a.Interface, append([]string{}, a.Plugins...)
-		to.RuntimeConfig, to.Args, to.Gateways, to.Device = a.RuntimeConfig, a.Args, a.Gateways, a.Device
-		to.ipam = a.IPAM
+		p.Attachments[i].fill(a)
 	}
 	var errs []error
 	for _, f := range answer.Faults {

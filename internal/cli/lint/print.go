@@ -16,12 +16,7 @@ import (
 
 func writeFindings(p *output.Page, indent string, findings []Finding) {
 	for _, f := range findings {
-		if p.Err == nil {
-			_, p.Err = io.WriteString(p.W, indent)
-		}
-		if p.Err == nil {
-			p.Err = f.Write(p.W)
-		}
+		p.Line("%s%s", indent, output.Cell(f.String()))
 	}
 }
 
@@ -71,12 +66,7 @@ func (e *Explanation) WriteTable(w io.Writer) error {
 		}
 		p.Line("")
 	}
-	if len(e.Unseen) > 0 {
-		p.Line("Not checked:")
-	}
-	for _, text := range e.Unseen {
-		p.Line("  %s", text)
-	}
+	p.List("Not checked:", e.Unseen)
 	return p.Err
 }
 

@@ -28,6 +28,13 @@ func (p *Page) Line(format string, args ...any) {
 	}
 }
 
+// List writes a title and indented items, or nothing if there are none.
+func (p *Page) List(title string, items []string) {
+	if len(items) > 0 {
+		p.Line("%s\n  %s", title, strings.Join(items, "\n  "))
+	}
+}
+
 // Table writes rows in aligned columns.
 func (p *Page) Table(rows [][]string) {
 	for _, line := range Align(rows) {

@@ -9,7 +9,6 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/weftnet/weft/internal/cli/output"
@@ -117,52 +116,45 @@ func (r *Report) OK() bool {
 
 // WriteTable prints the interfaces, probes, errors and teardown result.
 func (r *Report) WriteTable(w io.Writer) error {
-	w = output.Text(w)
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, "POD\tINTERFACE\tNETWORK\tMAC\tADDRESSES\tSETUP TIME")
+	rows := [][]string{{"POD", "INTERFACE", "NETWORK", "MAC", "ADDRESSES", "SETUP TIME"}}
 	for _, p := range r.Pods {
 		for _, i := range p.Interfaces {
-			fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\n", p.id(), i.Name, i.Network, i.MAC, joinAddrs(i.Addresses), milliseconds(i.PluginMilliseconds))
+			rows = append(rows, []string{p.id(), i.Name, i.Network, i.MAC, joinAddrs(i.Addresses), milliseconds(i.PluginMilliseconds)})
 		}
 		if p.Error != "" && len(p.Interfaces) == 0 {
-			fmt.Fprintf(t, "%s\t-\t-\t-\t-\t-\n", p.id())
+			rows = append(rows, []string{p.id(), "-", "-", "-", "-", "-"})
 		}
 	}
-	if err := t.Flush(); err != nil {
-		return fmt.Errorf("write table: %w", err)
-	}
-	var b strings.Builder
-	r.writeLines(&b)
-	if _, err := io.WriteString(w, b.String()); err != nil {
-		return fmt.Errorf("write table: %w", err)
-	}
-	return nil
+	page := &output.Page{W: w}
+	page.Table(rows)
+	r.writeLines(page)
+	return page.Err
 }
 
-func (r *Report) writeLines(b *strings.Builder) {
-	r.writeRoutes(b)
+func (r *Report) writeLines(page *output.Page) {
+	r.writeRoutes(page)
 	for i, p := range r.Probes {
 		if i == 0 {
-			b.WriteByte('\n')
+			page.Line("")
 		}
 		result := "arrived in " + milliseconds(p.Milliseconds)
 		if p.Error != "" {
 			result = "FAILED: " + p.Error
 		}
-		fmt.Fprintf(b, "%s: %s -> %s %s\n", p.Network, p.From, p.To, result)
+		page.Line("%s: %s -> %s %s", p.Network, p.From, p.To, result)
 	}
 	for _, p := range r.Pods {
 		if p.Error != "" {
-			fmt.Fprintf(b, "\npod %s FAILED: %s\n", p.id(), p.Error)
+			page.Line("\npod %s FAILED: %s", p.id(), p.Error)
 		}
 	}
 	if r.Keeper != nil {
-		r.writeFaults(b)
-		b.WriteString("\n" + r.Kept())
+		r.writeFaults(page)
+		page.Line("\n%s", strings.TrimSuffix(r.Kept(), "\n"))
 		return
 	}
-	b.WriteByte('\n')
-	r.writeEnd(b)
+	page.Line("")
+	r.writeEnd(page)
 }
 
 // Kept returns instructions for entering and stopping a kept sandbox, or "" if it was not kept.
@@ -182,7 +174,7 @@ func (r *Report) Kept() string {
 }
 
 // writeRoutes prints the default routes on secondary interfaces.
-func (r *Report) writeRoutes(b *strings.Builder) {
+func (r *Report) writeRoutes(page *output.Page) {
 	gap := "\n"
 	for _, p := range r.Pods {
 		for _, route := range p.DefaultRoutes {
@@ -193,7 +185,7 @@ func (r *Report) writeRoutes(b *strings.Builder) {
 			if route.Gateway.IsValid() {
 				via = " via " + route.Gateway.String()
 			}
-			fmt.Fprintf(b, "%s%s: %s default route on %s%s\n", gap, p.id(), route.Family, route.Interface, via)
+			page.Line("%s%s: %s default route on %s%s", gap, p.id(), route.Family, route.Interface, via)
 			gap = ""
 		}
 	}
@@ -201,39 +193,33 @@ func (r *Report) writeRoutes(b *strings.Builder) {
 
 // WriteEnd prints the teardown result of a kept sandbox.
 func (r *Report) WriteEnd(w io.Writer) error {
-	var b strings.Builder
-	r.writeEnd(&b)
-	if _, err := io.WriteString(output.Text(w), b.String()); err != nil {
-		return fmt.Errorf("write report: %w", err)
-	}
-	return nil
+	page := &output.Page{W: w}
+	r.writeEnd(page)
+	return page.Err
 }
 
-func (r *Report) writeFaults(b *strings.Builder) {
+func (r *Report) writeFaults(page *output.Page) {
 	for _, f := range r.Faults {
-		fmt.Fprintf(b, "ERROR: %s\n", f)
+		page.Line("ERROR: %s", f)
 	}
 }
 
-func (r *Report) writeEnd(b *strings.Builder) {
-	r.writeFaults(b)
+func (r *Report) writeEnd(page *output.Page) {
+	r.writeFaults(page)
 	switch {
 	case len(r.Left) > 0:
-		fmt.Fprintf(b, "Taken down, but LEFT BEHIND:\n  %s\n", strings.Join(r.Left, "\n  "))
+		page.Line("Taken down, but LEFT BEHIND:\n  %s", strings.Join(r.Left, "\n  "))
 	case r.TakenDown:
-		b.WriteString("Taken down: no interface, address, record, namespace or process is left.\n")
+		page.Line("Taken down: no interface, address, record, namespace or process is left.")
 	}
 }
 
 func joinAddrs(addrs []netip.Prefix) string {
-	if len(addrs) == 0 {
-		return "-"
-	}
 	var all []string
 	for _, a := range addrs {
 		all = append(all, a.String())
 	}
-	return strings.Join(all, ",")
+	return output.Dash(strings.Join(all, ","))
 }
 
 func milliseconds(ms float64) string { return fmt.Sprintf("%.1fms", ms) }

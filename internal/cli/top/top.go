@@ -146,10 +146,6 @@ func (s section) truncate(height int) []styledLine {
 
 // asciiOnly escapes control characters, and non-ASCII characters, whose width varies by terminal.
 func asciiOnly(s string) string {
-	quoted := strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' })
-	if !quoted {
-		return s
-	}
 	var b strings.Builder
 	for _, r := range s {
 		switch {
@@ -347,24 +343,15 @@ func (f Frame) cleanups() section {
 
 // columns aligns rows into a section. The first row is the header.
 func columns(rows [][]string, more int, style func(row int) string) section {
-	widths := make([]int, len(rows[0]))
 	for _, row := range rows {
 		for i := range row {
 			row[i] = asciiOnly(row[i])
-			widths[i] = max(widths[i], len(row[i]))
 		}
 	}
-	s := section{more: more}
-	for i, row := range rows {
-		var b strings.Builder
-		for j, cell := range row {
-			fmt.Fprintf(&b, "%-*s  ", widths[j], cell)
-		}
-		l := styledLine{text: strings.TrimRight(b.String(), " "), style: bold}
-		if i > 0 {
-			l.style = style(i - 1)
-		}
-		s.lines = append(s.lines, l)
+	lines := output.Align(rows)
+	s := section{lines: []styledLine{{lines[0], bold}}, more: more}
+	for i, line := range lines[1:] {
+		s.lines = append(s.lines, styledLine{line, style(i)})
 	}
 	return s
 }
