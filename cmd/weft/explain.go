@@ -164,6 +164,7 @@ func (o *explainOptions) node(cmd *cobra.Command, name string) error {
 	var state *debug.NodeAnswer
 	if agent := o.agent(); agent != nil {
 		defer agent.Close()
+		var err error
 		if state, err = agent.Node(ctx); err != nil {
 			state = nil
 			fmt.Fprintf(output.Text(cmd.ErrOrStderr()), "weft: %v\n", err)

@@ -4,7 +4,6 @@
 package doctor
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"os"
@@ -16,32 +15,27 @@ import (
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
-// crdServer serves CRDs given as YAML.
-type crdServer struct {
-	accessServer
-	all    []string
-	denied error
-}
-
-func (s *crdServer) Select(_ context.Context, res rest.Resource, _, selector string) ([]rest.Object, error) {
-	if s.denied != nil || res.Kind != "CustomResourceDefinition" {
-		return nil, s.denied
+// listCRDs serves CRDs given as YAML.
+func listCRDs(all []string, denied error) listFunc {
+	return func(plural, fields string) (found []string, _ error) {
+		if plural != "customresourcedefinitions" {
+			return nil, nil
+		}
+		for _, text := range all {
+			raw, err := yaml.YAMLToJSON([]byte(text))
+			if err != nil {
+				return nil, err
+			}
+			var o struct{ Metadata rest.Meta }
+			if err := json.Unmarshal(raw, &o); err != nil {
+				return nil, err
+			}
+			if fields == "metadata.name="+o.Metadata.Name {
+				found = append(found, string(raw))
+			}
+		}
+		return found, denied
 	}
-	var found []rest.Object
-	for _, text := range s.all {
-		raw, err := yaml.YAMLToJSON([]byte(text))
-		if err != nil {
-			return nil, err
-		}
-		o := rest.Object{Raw: raw}
-		if err := json.Unmarshal(raw, &struct{ Metadata *rest.Meta }{&o.Meta}); err != nil {
-			return nil, err
-		}
-		if selector == "metadata.name="+o.Meta.Name {
-			found = append(found, o)
-		}
-	}
-	return found, nil
 }
 
 func TestCRDs(t *testing.T) {
@@ -79,7 +73,7 @@ func TestCRDs(t *testing.T) {
 		{name: "not allowed", denied: errors.New("forbidden"), want: "unseen CRD " + nodes + ".cilium.io: forbidden"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			report := Node(t.Context(), Options{Root: h.dir, Version: version, Now: at, API: &crdServer{all: c.have, denied: c.denied}})
+			report := Node(t.Context(), Options{Root: h.dir, Version: version, Now: at, API: serveAPI(t, listCRDs(c.have, c.denied), allowAll)})
 			var got []string
 			for _, check := range report.Checks {
 				if check.Check == "definitions" {
@@ -88,7 +82,7 @@ func TestCRDs(t *testing.T) {
 			}
 			for _, text := range report.Unseen {
 				if strings.HasPrefix(text, "CRD "+nodes) {
-					got = append(got, "unseen "+text)
+					got = append(got, "unseen CRD "+nodes+".cilium.io"+text[strings.LastIndex(text, ": "):])
 				}
 			}
 			if strings.Join(got, "\n") != c.want {

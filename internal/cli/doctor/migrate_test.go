@@ -4,20 +4,17 @@
 package doctor
 
 import (
-	"context"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
-	"reflect"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
-
-	"github.com/weftnet/weft/internal/kube/rest"
 )
 
 // multusConf is the file that the Multus daemon generates.
@@ -282,29 +279,12 @@ type fakeCluster struct {
 	err        error
 }
 
-func (c *fakeCluster) Allowed(context.Context, rest.Access, string, ...string) (bool, error) {
-	return true, nil
-}
-
-func (c *fakeCluster) List(_ context.Context, r rest.Resource, _ string) ([]rest.Object, error) {
-	all := c.nads
-	if reflect.DeepEqual(r, rest.Pods()) {
-		all = c.pods
+func (c *fakeCluster) list(plural, fields string) ([]string, error) {
+	if plural == "pods" {
+		c.selected = fields
+		return c.pods, c.err
 	}
-	objects := []rest.Object{}
-	for _, text := range all {
-		var o rest.Object
-		if err := json.Unmarshal([]byte(text), &o); err != nil {
-			return nil, err
-		}
-		objects = append(objects, o)
-	}
-	return objects, c.err
-}
-
-func (c *fakeCluster) Select(ctx context.Context, r rest.Resource, namespace, selector string) ([]rest.Object, error) {
-	c.selected = selector
-	return c.List(ctx, r, namespace)
+	return c.nads, c.err
 }
 
 func TestMigrateClusterObjects(t *testing.T) {
@@ -317,7 +297,7 @@ func TestMigrateClusterObjects(t *testing.T) {
 	h := newMultusHost(t)
 	h.write("etc/cni/multus/net.d/10-filed.conf", `{"cniVersion":"1.0.0","name":"filed","type":"bridge"}`)
 	run := func(c *fakeCluster) *Report {
-		return Migrate(t.Context(), Options{Root: h.dir, Version: version, Now: at, API: c, NodeName: "n1"})
+		return Migrate(t.Context(), Options{Root: h.dir, Version: version, Now: at, API: serveAPI(t, c.list, allowAll), NodeName: "n1"})
 	}
 	good := &fakeCluster{
 		nads: []string{nad("neta", `{"cniVersion":"1.0.0","type":"bridge","ipam":{"type":"host-local"}}`), nad("filed", "")},
@@ -340,8 +320,8 @@ func TestMigrateClusterObjects(t *testing.T) {
 	h.program("vlan")
 	bad.nads, bad.pods = bad.nads[1:], nil
 	expect(t, run(bad), "ok dhcp: /run/cni/dhcp.sock exists")
-	c := run(&fakeCluster{err: context.DeadlineExceeded})
-	if seen := strings.Join(c.Unseen, "\n"); !strings.Contains(seen, "networks and pods: context deadline exceeded") {
+	c := run(&fakeCluster{err: errors.New("not for you")})
+	if seen := strings.Join(c.Unseen, "\n"); !strings.Contains(seen, "networks and pods: ") || !strings.Contains(seen, "not for you") {
 		t.Errorf("unseen: %q", c.Unseen)
 	}
 }

@@ -477,13 +477,14 @@ type accessServer struct {
 	err    error
 }
 
-func (s *accessServer) List(context.Context, rest.Resource, string) ([]rest.Object, error) {
-	var o rest.Object
-	err := json.Unmarshal([]byte(`{"metadata":{"namespace":"a","name":"n"},"spec":{"config":"{\"type\":\"vlan\",\"ipam\":{\"type\":\"static\"}}"}}`), &o)
-	return []rest.Object{o}, err
+func listOneNAD(plural, _ string) ([]string, error) {
+	if plural != "network-attachment-definitions" {
+		return nil, nil
+	}
+	return []string{`{"metadata":{"namespace":"a","name":"n"},"spec":{"config":"{\"type\":\"vlan\",\"ipam\":{\"type\":\"static\"}}"}}`}, nil
 }
 
-func (s *accessServer) Allowed(_ context.Context, a rest.Access, user string, _ ...string) (bool, error) {
+func (s *accessServer) allowed(user string, a rest.Access) (bool, error) {
 	s.users = append(s.users, user)
 	return !s.denied[a.String()], s.err
 }
@@ -494,7 +495,7 @@ func TestPermissions(t *testing.T) {
 		h.program(name)
 	}
 	run := func(r *accessServer, account string) *Report {
-		return Node(t.Context(), Options{Root: h.dir, Version: version, Now: at, API: r, ServiceAccount: account})
+		return Node(t.Context(), Options{Root: h.dir, Version: version, Now: at, API: serveAPI(t, listOneNAD, r.allowed), ServiceAccount: account})
 	}
 	all := &accessServer{}
 	expect(t, run(all, ""), fmt.Sprintf("ok rights: the kubeconfig's account has all %d", len(agentPermissions())), "ok plugins: 5 of 5")
@@ -508,7 +509,7 @@ func TestPermissions(t *testing.T) {
 		t.Errorf("asked for %q", some.users[0])
 	}
 	c := run(&accessServer{err: io.ErrUnexpectedEOF}, "")
-	if !strings.Contains(strings.Join(c.Unseen, "\n"), "the RBAC permissions of the kubeconfig's account: unexpected EOF") {
+	if seen := strings.Join(c.Unseen, "\n"); !strings.Contains(seen, "the RBAC permissions of the kubeconfig's account: ") || !strings.Contains(seen, "unexpected EOF") {
 		t.Errorf("unseen: %q", c.Unseen)
 	}
 }

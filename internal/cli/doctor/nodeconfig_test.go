@@ -4,36 +4,17 @@
 package doctor
 
 import (
-	"context"
-	"encoding/json"
-	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-
-	"github.com/weftnet/weft/internal/kube/rest"
 )
 
-// selected answers Select from JSON, by plural.
+// selected holds objects as JSON, by plural.
 type selected map[string][]string
 
-func (s selected) Select(_ context.Context, res rest.Resource, _, _ string) ([]rest.Object, error) {
-	var all []rest.Object
-	for plural, texts := range s {
-		if fmt.Sprint(res) != fmt.Sprint(map[string]rest.Resource{
-			"nodes": rest.Nodes(), "ciliumnodes": rest.CiliumNodes(), "cluster": rest.ClusterConfigs(), "node": rest.NodeConfigs(),
-		}[plural]) {
-			continue
-		}
-		for _, text := range texts {
-			var o rest.Object
-			if err := json.Unmarshal([]byte(text), &o); err != nil {
-				return nil, err
-			}
-			all = append(all, o)
-		}
-	}
-	return all, nil
+func (s selected) list(plural, _ string) ([]string, error) {
+	return s[strings.TrimSuffix(strings.TrimPrefix(plural, "ciliumnetworkdriver"), "configs")], nil
 }
 
 func TestExplainNodeConfig(t *testing.T) {
@@ -70,7 +51,7 @@ func TestExplainNodeConfig(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			report := newReport()
-			report.nodeConfig(t.Context(), "n1", c.api)
+			report.nodeConfig(t.Context(), "n1", serveAPI(t, c.api.list, allowAll))
 			var got []string
 			for _, check := range report.Checks {
 				got = append(got, check.Result+" "+check.Check+": "+check.Text)

@@ -134,7 +134,7 @@ func (ex *examination) checkDevices(ctx context.Context, api *rest.Client) {
 		}
 		o, err := api.ResourceClaim(ctx, ex.pod.Namespace, name)
 		if err == nil {
-			err = json.Unmarshal(o.Raw, &claim)
+			err = json.Unmarshal(o, &claim)
 		}
 		if err != nil {
 			ex.skip("the devices of ResourceClaim "+name, err)

@@ -32,11 +32,7 @@ func lintText(t *testing.T, name, text string) []string {
 	r := w.Lint(t.Context())
 	var all []string
 	for _, f := range append(r.Faults, r.Warnings...) {
-		var b strings.Builder
-		if err := f.Write(&b); err != nil {
-			t.Fatal(err)
-		}
-		all = append(all, strings.TrimPrefix(strings.TrimSpace(b.String()), dir+"/"))
+		all = append(all, strings.TrimPrefix(f.String(), dir+"/"))
 	}
 	return all
 }

@@ -4,9 +4,12 @@
 package socket_test
 
 import (
+	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/weftnet/weft/internal/host/socket"
@@ -49,5 +52,44 @@ func TestUnsafeDirectory(t *testing.T) {
 				t.Errorf("left %v", left)
 			}
 		})
+	}
+}
+
+// onWrite is a log destination that calls a function.
+type onWrite func()
+
+func (f onWrite) Write(p []byte) (int, error) {
+	f()
+	return len(p), nil
+}
+
+// Accept outlasts a lack of file descriptors, which ends here when it is logged.
+func TestAcceptWithoutDescriptors(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	var limit syscall.Rlimit
+	must(syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit))
+	restore := func() { must(syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit)) }
+	logged := false
+	log := slog.New(slog.NewTextHandler(onWrite(func() { logged = true; restore() }), nil))
+	path := filepath.Join(t.TempDir(), "a.sock")
+	l, err := socket.Listen(socket.Config{Path: path, Mode: 0o600, MaxConns: 1, Log: log})
+	must(err)
+	defer l.Close()
+	client, err := net.Dial("unix", path)
+	must(err)
+	defer client.Close()
+
+	must(syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Max: limit.Max}))
+	defer restore()
+	conn, err := l.Accept()
+	must(err)
+	conn.Close()
+	if !logged {
+		t.Error("the failed attempt was not logged")
 	}
 }

@@ -68,7 +68,7 @@ func TestAllowed(t *testing.T) {
 	}
 }
 
-func TestSelect(t *testing.T) {
+func TestFieldSelector(t *testing.T) {
 	server := kubetest.New(t)
 	server.Apply(`{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {nodeName: n1}}
 ---
@@ -79,8 +79,8 @@ func TestSelect(t *testing.T) {
 	}
 	client := rest.New(cfg)
 	defer client.Close()
-	got, err := client.Select(t.Context(), rest.Pods(), "", "spec.nodeName=n2")
+	got, err := rest.List[rest.Object](t.Context(), client, rest.Query{Resource: rest.Pods(), Fields: "spec.nodeName=n2"})
 	if err != nil || len(got) != 1 || got[0].Meta.Name != "b" {
-		t.Errorf("Select: %v %v, want b", got, err)
+		t.Errorf("List: %v %v, want b", got, err)
 	}
 }

@@ -69,10 +69,10 @@ func TestObjects(t *testing.T) {
 	if err != nil || !strings.Contains(string(nad.Raw), `9007199254740993`) {
 		t.Errorf("NAD %+v, %v", nad, err)
 	}
-	if claim, err := c.ResourceClaim(ctx, "default", "vf"); err != nil || claim.Meta.Name != "vf" {
+	if claim, err := c.ResourceClaim(ctx, "default", "vf"); err != nil || !strings.Contains(string(claim), `"name":"vf"`) {
 		t.Errorf("claim %+v, %v", claim, err)
 	}
-	if slices, err := c.ResourceSlices(ctx, "d", "n2"); err != nil || len(slices) != 1 || slices[0].Meta.Name != "s2" {
+	if slices, err := c.ResourceSlices(ctx, "d", "n2"); err != nil || len(slices) != 1 || !strings.Contains(string(slices[0]), `"name":"s2"`) {
 		t.Errorf("slices %+v, %v", slices, err)
 	}
 	if all, err := c.List(ctx, rest.Pods(), ""); err != nil || len(all) != 2 || all[1].Meta.Name != "db" {

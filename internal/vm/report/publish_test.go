@@ -15,6 +15,7 @@ import (
 
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/kube/kubetest"
+	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/vm/source"
 	"github.com/weftnet/weft/vmistatus"
 )
@@ -118,11 +119,11 @@ func TestPatch(t *testing.T) {
 		if q.Verb != "patch" || q.Subresource != "" {
 			continue
 		}
-		var ops []op
+		var ops []rest.Op
 		if err := json.Unmarshal([]byte(q.Body), &ops); err != nil {
 			t.Fatal(err)
 		}
-		if d := cmp.Diff(op{"test", "/metadata/uid", "uid-" + vmName(0)}, ops[0]); d != "" {
+		if d := cmp.Diff(rest.Op{Op: "test", Path: "/metadata/uid", Value: "uid-" + vmName(0)}, ops[0]); d != "" {
 			t.Error("the object is not tested (-want +got):\n", d)
 		}
 		olds = append(olds, ops[1].Value)

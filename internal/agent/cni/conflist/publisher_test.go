@@ -520,8 +520,7 @@ func TestNotify(t *testing.T) {
 			t.Errorf("step %d: notified %d times, want %d", i, notified, step.notified)
 		}
 	}
-	published, primary, stateErr := n.pub.State()
-	if !published || primary != n.at("10-a.conflist") || !errors.Is(stateErr, conflist.ErrBroken) {
-		t.Errorf("state %v %s %v", published, primary, stateErr)
+	if s := n.pub.Status(); !s.Published || s.Primary != n.at("10-a.conflist") || !errors.Is(s.PrimaryErr, conflist.ErrBroken) {
+		t.Errorf("status %+v", s)
 	}
 }

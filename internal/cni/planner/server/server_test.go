@@ -469,9 +469,3 @@ func listening(path string) bool {
 	}
 	return err == nil
 }
-
-func TestIsTemporary(t *testing.T) {
-	if !isTemporary(&net.OpError{Op: "accept", Err: os.NewSyscallError("accept4", syscall.EMFILE)}) || isTemporary(net.ErrClosed) {
-		t.Error("isTemporary misclassified an error")
-	}
-}
