@@ -40,13 +40,11 @@ type resource struct {
 	agent          func(context.Context, *debug.Client, get.Request) (output.Result, error) // nil if the agent lacks the data
 }
 
-func networkNames() []string {
-	return []string{"networks", "network", "net", "nad", "nads", "net-attach-def", "network-attachment-definition", "network-attachment-definitions"}
-}
+var networkNames = []string{"networks", "network", "net", "nad", "nads", "net-attach-def", "network-attachment-definition", "network-attachment-definitions"}
 
 func resources() []resource {
 	return []resource{{
-		names: networkNames(), kind: "networkattachmentdefinition.k8s.cni.cncf.io", cluster: get.ListNetworks, agent: get.AgentNetworks,
+		names: networkNames, kind: "networkattachmentdefinition.k8s.cni.cncf.io", cluster: get.ListNetworks, agent: get.AgentNetworks,
 		short:   "List NetworkAttachmentDefinitions with their plugins and pod counts",
 		example: "  weft get networks -A\n  weft get nad lan -n web -o wide",
 	}, {

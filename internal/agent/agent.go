@@ -64,30 +64,23 @@ type Agent struct {
 	takeoverErr error // why a whereabouts takeover could not be ended at startup
 }
 
-// New builds an agent without touching the node. It returns all configuration errors, joined.
+// New builds an agent from a valid configuration, without touching the node.
 func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
 	activity := status.NewRecent(time.Now)
 	log = slog.New(activity.Handler(log.Handler(), logs.Redact())) // weft top shows logged warnings
 	a := &Agent{cfg: cfg, version: version, log: log, recent: activity, reportNow: wake.New(), ready: status.NewTracker(time.Now, conditions(cfg)...)}
-	var errs []error
-	collect := func(err error) {
-		if err != nil {
-			errs = append(errs, err)
-		}
-	}
 	part := func(name string) *slog.Logger { return log.With("part", name) }
 	var err error
 	a.cluster, err = informers.New(informers.Config{
 		NodeName: cfg.NodeName, Kubeconfig: cfg.Kubeconfig, UserAgent: "weft-agent/" + version, Outline: debugview.Outline,
 	}, part("informers"))
-	collect(err)
-	a.observer, err = recordwatch.New(cfg.StateDir, part("observe"))
-	collect(err)
-	a.publisher, err = conflist.New(a.conflistOptions(), part("confpub"))
-	collect(err)
-	if len(errs) > 0 {
-		return nil, errors.Join(errs...)
+	var confErr, plannerErr error
+	a.publisher, confErr = conflist.New(a.conflistOptions(), part("confpub"))
+	a.planner, plannerErr = server.New(cfg.AgentSocket(), socketMode, a.handle, part("planner"))
+	if err = errors.Join(err, confErr, plannerErr); err != nil {
+		return nil, err
 	}
+	a.observer = recordwatch.New(cfg.StateDir, part("observe"))
 	a.observer.SocketDir = cfg.SocketDir
 	a.kubelet = podresources.New(podresources.Config{
 		KubeletDir: cfg.CNI.KubeletDir, DevicePluginDir: cfg.CNI.DevicePluginDir, Observe: a.observeKubelet, Log: part("devices"),
@@ -96,8 +89,6 @@ func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
 	a.links = linkwatch.New(a.linkOptions(pods), part("links"))
 	a.reconciler = podstatus.New(a.statusOptions(part("reconcile")), a.observer, pods, part("reconcile"))
 	a.applier = applier.New(a.applierOptions(pods), part("upkeep"))
-	a.planner, err = server.New(cfg.AgentSocket(), socketMode, a.handle, part("planner"))
-	collect(err)
 	a.metrics = metrics.New(version)
 	a.metrics.Observe(a.metricSources())
 	if cfg.PodNetworkInfo {
@@ -114,13 +105,13 @@ func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
 		LinkFault: a.links.Fault,
 	}
 	a.debug = debug.New(cfg.DebugSocket(), a.view, part("debug"))
-	a.debug.ServeTop(a.view)
-	a.debug.FlushWith(a.observer.Flush)
+	a.debug.Top = a.view.Top
+	a.debug.Flush = a.observer.Flush
 	if cfg.NetworkDriver.Enabled {
-		collect(a.addDriver(part("network-driver")))
+		err = a.addDriver(part("network-driver"))
 	}
 	if cfg.IPAM.Enabled {
-		collect(a.addIPAM(part("ipam")))
+		err = errors.Join(err, a.addIPAM(part("ipam")))
 	}
 	a.source = cached.New(a.cluster, cached.Options{Kubelet: a.kubeletDevices, Own: a.claimedDevices, IPAM: a.view.IPAM})
 	if machines := newVMReporter(a, part("vmi")); machines != nil {
@@ -128,7 +119,7 @@ func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
 		a.view.VMIs = func() (int, int) { differing, _, watched := machines.Counts(); return differing, watched }
 	}
 	a.connect()
-	return a, errors.Join(errs...)
+	return a, err
 }
 
 func (a *Agent) addDriver(log *slog.Logger) (err error) {
@@ -138,8 +129,8 @@ func (a *Agent) addDriver(log *slog.Logger) (err error) {
 	if err != nil {
 		return err
 	}
-	a.debug.ServeTables(a.driver.DumpTables)
-	a.debug.ServeDriver(a.driver)
+	a.debug.Tables = a.driver.DumpTables
+	a.debug.Driver = a.driver
 	a.view.Devices = a.driver.DeviceCounts
 	return nil
 }
@@ -167,7 +158,7 @@ func (a *Agent) UseKernel(k netdriver.Kernel) {
 // conditions lists the readiness conditions that apply to cfg.
 func conditions(cfg config.Config) []string {
 	if cfg.CNI.Enabled {
-		return status.Order()
+		return status.Order
 	}
 	return []string{status.RecordsLoaded}
 }

@@ -72,8 +72,7 @@ func podOf(req *protocol.Request) string {
 	asked := cmp.Or(req.Plan, req.Apply)
 	switch {
 	case asked != nil:
-		args := asked.Sandbox.ArgPairs()
-		namespace, name = args["K8S_POD_NAMESPACE"], args["K8S_POD_NAME"]
+		namespace, name = asked.Sandbox.Pod().Namespace, asked.Sandbox.Pod().Name
 	case req.Handover != nil:
 		namespace, name = req.Handover.PodNamespace, req.Handover.PodName
 	case req.Allocate != nil:

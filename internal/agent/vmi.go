@@ -32,7 +32,7 @@ func newVMReporter(a *Agent, log *slog.Logger) *report.Reporter {
 		Log:     log,
 	})
 	counters = a.metrics.VMIs(r.Counts)
-	a.debug.ServeVMIs(r)
+	a.debug.VMIs = r
 	a.cluster.NotifyPods(func(ref informers.Ref) { r.PodChanged(ref.UID) })
 	return r
 }

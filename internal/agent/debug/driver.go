@@ -78,17 +78,14 @@ type ClaimDevice struct {
 	VLAN      int32  `json:"vlan,omitempty"`
 }
 
-// ServeDriver enables /v1/devices and /v1/claims. Call it before Run.
-func (s *Server) ServeDriver(v DriverView) { s.driver = v }
-
 const driverOff = "the network driver is off on this agent; set networkDriver.enabled"
 
 func (s *Server) devices(_ *http.Request, head Head) any {
-	if s.driver == nil {
+	if s.Driver == nil {
 		return refusal(http.StatusNotFound, driverOff)
 	}
 	a := DevicesAnswer{Head: head, Devices: []Device{}}
-	a.LeftOut = fill(s, &a.Devices, s.driver.Devices(), func(d *Device) bool {
+	a.LeftOut = fill(s, &a.Devices, s.Driver.Devices(), func(d *Device) bool {
 		d.Uses = list(d.Uses)
 		return true
 	})
@@ -96,12 +93,12 @@ func (s *Server) devices(_ *http.Request, head Head) any {
 }
 
 func (s *Server) claims(r *http.Request, head Head) any {
-	if s.driver == nil {
+	if s.Driver == nil {
 		return refusal(http.StatusNotFound, driverOff)
 	}
 	namespace := r.FormValue("namespace")
 	a := ClaimsAnswer{Head: head, Claims: []Claim{}}
-	a.LeftOut = fill(s, &a.Claims, s.driver.Claims(), func(c *Claim) bool { return namespace == "" || c.Namespace == namespace })
+	a.LeftOut = fill(s, &a.Claims, s.Driver.Claims(), func(c *Claim) bool { return namespace == "" || c.Namespace == namespace })
 	return a
 }
 

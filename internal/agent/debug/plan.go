@@ -13,22 +13,11 @@ import (
 
 // Plan is a pod's plan with the decisions that led to it.
 type Plan struct {
-	Decisions []Decision `json:"decisions"`
+	Decisions []plan.Decision `json:"decisions"`
 	// Attachments is empty if planning failed; see Faults.
 	Attachments []Planned        `json:"attachments"`
 	Faults      []Fault          `json:"faults"`
 	Warnings    []cnierr.Warning `json:"warnings"`
-}
-
-// Decision is the JSON form of plan.Decision.
-type Decision struct {
-	// Attachment is the index in Attachments; -1 when it concerns the whole pod.
-	Attachment int    `json:"attachment"`
-	Subject    string `json:"subject"`
-	Value      string `json:"value"`
-	Reason     string `json:"reason"`
-	Object     string `json:"object,omitempty"`
-	Field      string `json:"field,omitempty"`
 }
 
 // Planned is plan.Attachment, without its configuration.
@@ -54,12 +43,7 @@ type Fault struct {
 
 // newPlan converts the result of planner.Explain.
 func newPlan(out plan.Output, err error) Plan {
-	p := Plan{Decisions: []Decision{}, Attachments: []Planned{}, Faults: []Fault{}, Warnings: append([]cnierr.Warning{}, out.Warnings...)}
-	for _, d := range out.Decisions {
-		p.Decisions = append(p.Decisions, Decision{
-			Attachment: d.Attachment, Subject: string(d.Subject), Value: d.Value, Reason: d.Reason, Object: d.Object, Field: d.Field,
-		})
-	}
+	p := Plan{Decisions: list(out.Decisions), Attachments: []Planned{}, Faults: []Fault{}, Warnings: list(out.Warnings)}
 	for _, f := range cnierr.All(err) {
 		p.Faults = append(p.Faults, Fault{Code: uint(f.Code), Object: f.Object, Field: f.Field, Text: cnierr.Bound(f.Text, cnierr.MaxText), Rule: f.Rule})
 	}

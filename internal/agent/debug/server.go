@@ -38,6 +38,14 @@ const (
 
 // Server serves the debug socket.
 type Server struct {
+	// Set these before Run. A nil one disables its routes.
+	Driver DriverView
+	Tables func(io.Writer) error // writes the network driver's tables as a JSON object
+	VMIs   VMIView
+	Top    func() Top
+	// Flush brings the view up to date before each response.
+	Flush func(context.Context)
+
 	path          string
 	view          View
 	log           *slog.Logger
@@ -45,25 +53,16 @@ type Server struct {
 	limit         int // MaxAnswer, less in tests
 	uid           uint32
 	now           func() time.Time
-	checkInterval time.Duration         // see socket.Config
-	dump          func(io.Writer) error // nil if the network driver is disabled
-	flush         func(context.Context)
-
-	driver   DriverView // nil if the network driver is disabled
-	vms      VMIView    // nil if VMI reporting is disabled
-	activity TopView    // optional
+	checkInterval time.Duration // see socket.Config
 }
 
 // New returns a server for the socket at path, whose directory must exist when Run is called.
 func New(path string, view View, log *slog.Logger) *Server {
 	return &Server{
 		path: path, view: view, log: log, ready: make(chan struct{}), limit: MaxAnswer,
-		uid: uint32(os.Geteuid()), now: time.Now, flush: func(context.Context) {},
+		uid: uint32(os.Geteuid()), now: time.Now, Flush: func(context.Context) {},
 	}
 }
-
-// FlushWith sets a function that brings the view up to date before each response. Call it before Run.
-func (s *Server) FlushWith(flush func(context.Context)) { s.flush = flush }
 
 func (s *Server) String() string { return "debug socket " + s.path }
 
@@ -131,7 +130,7 @@ func (s *Server) handler() http.Handler {
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), flushTimeout)
 		defer cancel()
-		s.flush(ctx)
+		s.Flush(ctx)
 		r.Body = http.MaxBytesReader(w, r.Body, maxRequest)
 		mux.ServeHTTP(w, r)
 	})

@@ -8,7 +8,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 )
 
@@ -19,15 +18,12 @@ type StateDBAnswer struct {
 	Tables json.RawMessage `json:"tables"`
 }
 
-// ServeTables enables /v1/statedb. dump must write a JSON object. Call it before Run.
-func (s *Server) ServeTables(dump func(io.Writer) error) { s.dump = dump }
-
 func (s *Server) statedb(_ *http.Request, head Head) any {
-	if s.dump == nil {
+	if s.Tables == nil {
 		return refusal(http.StatusNotFound, driverOff)
 	}
 	var tables bytes.Buffer
-	if err := s.dump(&tables); err != nil {
+	if err := s.Tables(&tables); err != nil {
 		return refusal(http.StatusInternalServerError, fmt.Sprintf("dump tables: %v", err))
 	}
 	return StateDBAnswer{Head: head, Tables: tables.Bytes()}

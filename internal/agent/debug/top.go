@@ -11,11 +11,6 @@ import (
 	"github.com/weftnet/weft/internal/cause"
 )
 
-// TopView provides recent activity. It must be safe for concurrent use.
-type TopView interface {
-	Top() Top
-}
-
 // TopAnswer is the response of /v1/top.
 type TopAnswer struct {
 	Head
@@ -135,15 +130,12 @@ type LastFault struct {
 // MaxProgress limits the length of Top.Progress.
 const MaxProgress = 100
 
-// ServeTop enables /v1/top. Call it before Run.
-func (s *Server) ServeTop(v TopView) { s.activity = v }
-
 func (s *Server) top(_ *http.Request, head Head) any {
-	if s.activity == nil {
+	if s.Top == nil {
 		return refusal(http.StatusNotFound, "this agent does not record recent activity")
 	}
 	n := s.node()
-	a := TopAnswer{Head: head, State: n, Top: s.activity.Top()}
+	a := TopAnswer{Head: head, State: n, Top: s.Top()}
 	t := &a.Top
 	if len(t.Progress) > MaxProgress {
 		t.LeftOut += len(t.Progress) - MaxProgress

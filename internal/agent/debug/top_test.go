@@ -17,7 +17,7 @@ func (f fixedTop) Top() Top { return Top(f) }
 
 func TestTop(t *testing.T) {
 	client, _, _ := serve(t, &view{node: Node{Name: "n1"}}, func(s *Server) {
-		s.ServeTop(fixedTop{Progress: make([]Progress, MaxProgress+7), Slots: Slots{Limit: 4}})
+		s.Top = fixedTop{Progress: make([]Progress, MaxProgress+7), Slots: Slots{Limit: 4}}.Top
 	})
 	a, err := client.Top(t.Context())
 	if err != nil {

@@ -34,30 +34,27 @@ type RecordAnswer struct {
 	Bundle json.RawMessage `json:"bundle"`
 }
 
-// ServeVMIs enables the VMI routes. Call it before Run.
-func (s *Server) ServeVMIs(v VMIView) { s.vms = v }
-
 const vmisOff = "vmi.mode is disabled on this agent; set it to report or observe"
 
 func (s *Server) vmis(r *http.Request, head Head) any {
-	if s.vms == nil {
+	if s.VMIs == nil {
 		return refusal(http.StatusNotFound, vmisOff)
 	}
 	namespace, name := r.FormValue("namespace"), r.FormValue("name")
 	a := VMIsAnswer{Head: head, VMIs: []snapshot.VM{}}
-	a.LeftOut = fill(s, &a.VMIs, s.vms.VMIs(), func(m *snapshot.VM) bool {
+	a.LeftOut = fill(s, &a.VMIs, s.VMIs.VMIs(), func(m *snapshot.VM) bool {
 		return (namespace == "" || m.Namespace == namespace) && (name == "" || m.Name == name)
 	})
 	return a
 }
 
 func (s *Server) record(r *http.Request, head Head) any {
-	if s.vms == nil {
+	if s.VMIs == nil {
 		return refusal(http.StatusNotFound, vmisOff)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), explainTimeout)
 	defer cancel()
-	bundle, err := s.vms.Record(ctx, r.FormValue("namespace"), r.FormValue("name"))
+	bundle, err := s.VMIs.Record(ctx, r.FormValue("namespace"), r.FormValue("name"))
 	if err != nil {
 		return refusal(http.StatusNotFound, err.Error())
 	}

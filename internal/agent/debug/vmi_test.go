@@ -3,6 +3,7 @@
 
 package debug
 
+
 import (
 	"context"
 	"encoding/json"
@@ -44,7 +45,7 @@ func aVM(namespace, name string) snapshot.VM {
 // The client receives the filtered VMIs and the unmodified bundle.
 func TestVMIs(t *testing.T) {
 	all := vmList{aVM("default", "web"), aVM("default", "db"), aVM("other", "web")}
-	client, _, _ := serve(t, &view{node: Node{Name: "n1"}}, func(s *Server) { s.ServeVMIs(all) })
+	client, _, _ := serve(t, &view{node: Node{Name: "n1"}}, func(s *Server) { s.VMIs = all) }
 	head := Head{Version: 1, Node: "n1", Now: now}
 	for _, c := range []struct {
 		namespace, name string
@@ -85,7 +86,7 @@ func TestManyVMIs(t *testing.T) {
 		all = append(all, aVM("default", fmt.Sprint("vm", i)))
 	}
 	client, _, _ := serve(t, &view{}, func(s *Server) {
-		s.ServeVMIs(all)
+		s.VMIs = all
 		s.limit = margin + 10*size(all[10])
 	})
 	got, err := client.VMIs(t.Context(), "", "")

@@ -23,7 +23,6 @@ import (
 	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
 	"github.com/weftnet/weft/internal/agent/config"
 	"github.com/weftnet/weft/internal/agent/debug"
-	"github.com/weftnet/weft/internal/agent/metrics"
 	"github.com/weftnet/weft/internal/agent/status"
 	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/cnierr"
@@ -42,7 +41,7 @@ import (
 	"github.com/weftnet/weft/internal/wake"
 )
 
-// View implements debug.View and debug.TopView. Set its fields before the debug server runs.
+// View implements debug.View. Set its fields before the debug server runs.
 type View struct {
 	Config    config.Config
 	Version   string
@@ -59,7 +58,7 @@ type View struct {
 
 	IPAM    IPAM // nil if IPAM is disabled
 	Claimed func(podUID string) (devices map[string][]string, driver string)
-	Devices func() []metrics.Devices    // nil if the network driver is disabled
+	Devices func() []debug.DeviceCount  // nil if the network driver is disabled
 	VMIs    func() (differing, all int) // nil if VMI reporting is disabled
 }
 
@@ -74,16 +73,13 @@ type IPAM interface {
 func (v *View) Node() debug.Node {
 	ready, _ := v.Ready.Ready()
 	n := debug.Node{
-		Name: v.Config.NodeName, Started: v.Started, Ready: ready,
+		Name: v.Config.NodeName, Started: v.Started, Ready: ready, Conditions: v.Ready.Conditions(),
 		Cache:    debug.Cache{Synced: wake.Closed(v.Cluster.Synced()), LastContact: v.Cluster.LastContact()},
 		Versions: debug.Versions{Agent: v.Version, Plugin: v.Version},
 		Paths: debug.Paths{
 			ConfDir: v.Config.CNI.ConfDir, BinDir: v.Config.CNI.BinDir, StateDir: v.Config.StateDir,
 			KubeletDir: v.Config.CNI.KubeletDir, AgentSocket: v.Config.AgentSocket(),
 		},
-	}
-	for _, c := range v.Ready.Conditions() {
-		n.Conditions = append(n.Conditions, debug.Condition{Name: c.Name, OK: c.OK, Why: c.Why, Since: c.Since})
 	}
 	st := v.Publisher.Status()
 	n.Conf = debug.Conf{Path: v.Config.ConfPath(), Published: st.Published, Primary: st.Primary, Fault: errtext.Of(errors.Join(st.PrimaryErr, st.Err))}

@@ -12,22 +12,13 @@ import (
 	"github.com/weftnet/weft/internal/host/slots"
 )
 
-// Top implements debug.TopView.
+// Top returns the node's recent activity.
 func (v *View) Top() debug.Top {
 	t := debug.Top{
 		Slots: v.slotUsage(), Records: counts(v.Records.Counts().ByState()), Orphans: counts(v.Applier.CleanupCounts()), Plugs: counts(v.Applier.HotPlugCounts()),
+		Calls: v.Recent.Calls(), Faults: v.Recent.Failures(),
 	}
-	sandboxes := v.Records.Sandboxes()
-	t.Attachments, t.Progress = attachmentProgress(sandboxes)
-	for _, c := range v.Recent.Calls() {
-		t.Calls = append(t.Calls, debug.Calls{
-			Name: c.Name, Total: c.Total, TotalFailed: c.TotalFailed, Seconds: c.Span.Seconds(),
-			Count: c.Count, Failed: c.Failed, P50: c.P50.Seconds(), P99: c.P99.Seconds(), Max: c.Max.Seconds(),
-		})
-	}
-	for _, f := range v.Recent.Failures() {
-		t.Faults = append(t.Faults, debug.LastFault(f))
-	}
+	t.Attachments, t.Progress = attachmentProgress(v.Records.Sandboxes())
 	for _, r := range v.Applier.Retries() {
 		out := debug.CleanupRetry{Record: string(r.Key), Tries: r.Tries, Next: r.Until, Why: r.Reason}
 		if s, ok := v.Records.Sandbox(r.Key); ok && s.PodName != "" {
@@ -36,10 +27,7 @@ func (v *View) Top() debug.Top {
 		t.CleanupRetries = append(t.CleanupRetries, out)
 	}
 	if v.Devices != nil {
-		t.Driver = true
-		for _, d := range v.Devices() {
-			t.Devices = append(t.Devices, debug.DeviceCount(d))
-		}
+		t.Driver, t.Devices = true, v.Devices()
 	}
 	if v.VMIs != nil {
 		differ, known := v.VMIs()

@@ -8,16 +8,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/prom"
 )
-
-// Devices is the number of devices with one manager, pool and state.
-type Devices struct {
-	Manager string
-	Pool    string // only for prepared devices
-	State   string // free or prepared
-	Count   int
-}
 
 // Driver holds the network driver's metrics. It is safe for concurrent use.
 type Driver struct {
@@ -32,7 +25,7 @@ type Driver struct {
 }
 
 // Driver registers the network driver's metrics, which do not exist otherwise. devices is called on each scrape.
-func (m *Metrics) Driver(devices func() []Devices) *Driver {
+func (m *Metrics) Driver(devices func() []debug.DeviceCount) *Driver {
 	r, buckets := m.registry, []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 1.5, 2.5, 5, 10, 30, 45}
 	r.Read("weft_driver_devices", "Network devices on this node that are free (the pool label is then empty) or prepared for a claim.", func(emit prom.Emit) {
 		for _, d := range devices() {

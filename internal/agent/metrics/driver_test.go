@@ -11,14 +11,16 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/weftnet/weft/internal/agent/debug"
 )
 
 // The driver's metrics exist only if the driver is enabled.
 func TestDriverScrape(t *testing.T) {
 	m := New("v0")
 	plain := own(t, m)
-	d := m.Driver(func() []Devices {
-		return []Devices{{Manager: "sr-iov", State: "free", Count: 3}, {Manager: "sr-iov", Pool: "fast", State: "prepared", Count: 1}}
+	d := m.Driver(func() []debug.DeviceCount {
+		return []debug.DeviceCount{{Manager: "sr-iov", State: "free", Count: 3}, {Manager: "sr-iov", Pool: "fast", State: "prepared", Count: 1}}
 	})
 	failure := errors.New("x")
 	d.Call("prepare", 20*time.Millisecond, nil)

@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
+	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/ipam/lease"
 	"github.com/weftnet/weft/test/metricsdoc"
 )
@@ -145,7 +146,7 @@ func TestDocumented(t *testing.T) {
 	m.Call("ADD", "bridge", time.Second, true)
 	m.Planned("plan", 0, time.Second)
 	m.DeviceLookup("get", "done", time.Second)
-	d := m.Driver(func() []Devices { return []Devices{{Manager: "dummy"}} })
+	d := m.Driver(func() []debug.DeviceCount { return []debug.DeviceCount{{Manager: "dummy"}} })
 	d.Call("prepare", time.Second, nil)
 	d.Published(map[string]int{"fast": 1}, true, time.Second, nil)
 	d.Scanned("sr-iov", time.Second)

@@ -12,7 +12,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/weftnet/weft/internal/agent/debug"
-	"github.com/weftnet/weft/internal/agent/metrics"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/provider/sriov"
 	"github.com/weftnet/weft/internal/host/kernel"
@@ -128,26 +127,26 @@ func (d *Driver) preparedDummies() (names []string) {
 }
 
 // DeviceCounts counts the node's devices by manager, pool and state.
-func (d *Driver) DeviceCounts() (all []metrics.Devices) {
-	counts := map[metrics.Devices]int{}
+func (d *Driver) DeviceCounts() (all []debug.DeviceCount) {
+	counts := map[debug.DeviceCount]int{}
 	rows, allocations := d.store.Snapshot()
 	prepared := map[string]bool{}
 	for _, a := range allocations {
 		if !prepared[a.DeviceName] { // count a shared device once
 			prepared[a.DeviceName] = true
-			counts[metrics.Devices{Manager: string(a.Manager), Pool: a.Pool, State: "prepared"}]++
+			counts[debug.DeviceCount{Manager: string(a.Manager), Pool: a.Pool, State: "prepared"}]++
 		}
 	}
 	for _, row := range rows {
 		if !prepared[row.Name] {
-			counts[metrics.Devices{Manager: string(row.Manager), State: "free"}]++
+			counts[debug.DeviceCount{Manager: string(row.Manager), State: "free"}]++
 		}
 	}
 	for d, n := range counts {
 		d.Count = n
 		all = append(all, d)
 	}
-	slices.SortFunc(all, func(a, b metrics.Devices) int {
+	slices.SortFunc(all, func(a, b debug.DeviceCount) int {
 		return cmp.Or(cmp.Compare(a.Manager, b.Manager), cmp.Compare(a.Pool, b.Pool), cmp.Compare(a.State, b.State))
 	})
 	return all

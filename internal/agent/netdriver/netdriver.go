@@ -231,10 +231,7 @@ func (d *Driver) build() (r *components, err error) {
 	open = append(open, r.claims)
 	claimAPI.FoundElsewhere = r.claims.AdoptAbandoned
 	r.handover.Connect(r.claims)
-	r.follower, err = nodeconfig.New(nodeconfig.Config{Node: d.cfg.NodeName, API: d.cluster.API(), Changed: r.driver.Configure, Log: d.log})
-	if err != nil {
-		return nil, err
-	}
+	r.follower = nodeconfig.New(nodeconfig.Config{Node: d.cfg.NodeName, API: d.cluster.API(), Changed: r.driver.Configure, Log: d.log})
 	r.driver.Connect(kinds, r.claims, r.follower)
 	r.nri = nri.New(nri.Config{
 		Socket: d.cfg.NetworkDriver.NRISocket, Name: v2alpha1.DefaultDriverName, Handover: guardedHandover{r.handover, d}, Recovered: d.recovered,

@@ -20,6 +20,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/weftnet/weft/internal/agent/debug"
 )
 
 // The agent's conditions.
@@ -34,17 +36,7 @@ const (
 )
 
 // Order lists the agent's conditions in the order of start-up.
-func Order() []string {
-	return []string{RecordsLoaded, CachesSynced, PlannerListening, PrimaryConf, ConfPublished}
-}
-
-// Condition is the current state of one condition.
-type Condition struct {
-	Name  string    `json:"name"`
-	OK    bool      `json:"ok"`
-	Why   string    `json:"why,omitempty"` // set if not OK
-	Since time.Time `json:"since"`         // when OK last changed
-}
+var Order = []string{RecordsLoaded, CachesSynced, PlannerListening, PrimaryConf, ConfPublished}
 
 // notYet is the reason of a condition that has never been set.
 const notYet = "still starting"
@@ -54,7 +46,7 @@ type Tracker struct {
 	now func() time.Time
 
 	mu      sync.Mutex
-	all     []Condition
+	all     []debug.Condition
 	stopped string
 	changed chan struct{}
 }
@@ -70,7 +62,7 @@ func NewTracker(now func() time.Time, names ...string) *Tracker {
 
 // add appends a condition and returns its index.
 func (t *Tracker) add(name string) int {
-	t.all = append(t.all, Condition{Name: name, Why: notYet, Since: t.now()})
+	t.all = append(t.all, debug.Condition{Name: name, Why: notYet, Since: t.now()})
 	return len(t.all) - 1
 }
 
@@ -133,11 +125,11 @@ func (t *Tracker) Reached(name string) bool {
 	if t.stopped != "" || i < 0 {
 		return false
 	}
-	return !slices.ContainsFunc(t.all[:i], func(c Condition) bool { return !c.OK })
+	return !slices.ContainsFunc(t.all[:i], func(c debug.Condition) bool { return !c.OK })
 }
 
 // Conditions returns a copy of the conditions, in order.
-func (t *Tracker) Conditions() []Condition {
+func (t *Tracker) Conditions() []debug.Condition {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.Clone(t.all)
@@ -152,7 +144,7 @@ func (t *Tracker) Changed() <-chan struct{} {
 }
 
 func (t *Tracker) index(name string) int {
-	return slices.IndexFunc(t.all, func(c Condition) bool { return c.Name == name })
+	return slices.IndexFunc(t.all, func(c debug.Condition) bool { return c.Name == name })
 }
 
 func (t *Tracker) notify() {

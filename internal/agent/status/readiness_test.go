@@ -73,7 +73,7 @@ func TestSequences(t *testing.T) {
 	}
 	for name, steps := range tests {
 		t.Run(name, func(t *testing.T) {
-			m := status.NewTracker(time.Now, status.Order()...)
+			m := status.NewTracker(time.Now, status.Order...)
 			if ready, _ := m.Ready(); ready {
 				t.Fatal("ready before anything was set")
 			}
@@ -136,7 +136,7 @@ func TestSince(t *testing.T) {
 
 // A waiter that calls Changed before reading misses no change.
 func TestWaiters(t *testing.T) {
-	m := status.NewTracker(time.Now, status.Order()...)
+	m := status.NewTracker(time.Now, status.Order...)
 	var wait sync.WaitGroup
 	for range 8 {
 		wait.Go(func() {
@@ -149,7 +149,7 @@ func TestWaiters(t *testing.T) {
 			}
 		})
 	}
-	names := status.Order()
+	names := status.Order
 	slices.Reverse(names)
 	for _, name := range names {
 		m.Set(name, true, "")

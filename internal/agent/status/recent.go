@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 )
@@ -36,7 +37,7 @@ type Recent struct {
 
 	mu       sync.Mutex
 	calls    map[string]*calls
-	failures []Failure // the newest last
+	failures []debug.LastFault // the newest last
 }
 
 // calls holds the samples of one name.
@@ -50,27 +51,6 @@ type sample struct {
 	at     time.Time
 	took   time.Duration
 	failed bool
-}
-
-// Calls holds the statistics of one name.
-type Calls struct {
-	Name string
-	// Total and TotalFailed count since the process started.
-	Total, TotalFailed uint64
-	// The remaining fields cover Span, which is Window unless the samples overflowed.
-	Span          time.Duration
-	Count, Failed int
-	P50, P99, Max time.Duration
-}
-
-// Failure is a recorded error.
-type Failure struct {
-	// It occurred Count times between First and At.
-	At, First time.Time
-	Count     int
-	// Part is the reporting component. Pod is namespace/name, or empty.
-	Part, Pod, Text string
-	Detail          cause.Detail
 }
 
 // NewRecent returns a Recent that uses the given clock.
@@ -103,22 +83,22 @@ func (r *Recent) Call(name string, took time.Duration, failed bool) {
 }
 
 // Calls returns the statistics of all names, sorted.
-func (r *Recent) Calls() []Calls {
+func (r *Recent) Calls() []debug.Calls {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := r.now()
-	all := make([]Calls, 0, len(r.calls))
+	all := make([]debug.Calls, 0, len(r.calls))
 	for name, c := range r.calls {
 		all = append(all, c.sum(name, now))
 	}
-	slices.SortFunc(all, func(a, b Calls) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(all, func(a, b debug.Calls) int { return strings.Compare(a.Name, b.Name) })
 	return all
 }
 
-func (c *calls) sum(name string, now time.Time) Calls {
-	out := Calls{Name: name, Total: c.total, TotalFailed: c.failed, Span: Window}
+func (c *calls) sum(name string, now time.Time) debug.Calls {
+	out := debug.Calls{Name: name, Total: c.total, TotalFailed: c.failed, Seconds: Window.Seconds()}
 	if len(c.samples) == maxSamples { // older samples were overwritten
-		out.Span = min(Window, now.Sub(c.samples[c.next].at))
+		out.Seconds = min(Window, now.Sub(c.samples[c.next].at)).Seconds()
 	}
 	var took []time.Duration
 	for _, s := range c.samples {
@@ -134,8 +114,8 @@ func (c *calls) sum(name string, now time.Time) Calls {
 		return out
 	}
 	slices.Sort(took)
-	rank := func(percent int) time.Duration { return took[(len(took)*percent+99)/100-1] }
-	out.P50, out.P99, out.Max = rank(50), rank(99), took[len(took)-1]
+	rank := func(percent int) float64 { return took[(len(took)*percent+99)/100-1].Seconds() }
+	out.P50, out.P99, out.Max = rank(50), rank(99), rank(100)
 	return out
 }
 
@@ -145,8 +125,8 @@ func (r *Recent) Fail(part, pod, text string, detail cause.Detail) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := r.now()
-	f := Failure{At: now, First: now, Count: 1, Part: part, Pod: pod, Text: text, Detail: detail}
-	if i := slices.IndexFunc(r.failures, func(o Failure) bool { return o.Part == part && o.Pod == pod && o.Text == text }); i >= 0 {
+	f := debug.LastFault{At: now, First: now, Count: 1, Part: part, Pod: pod, Text: text, Detail: detail}
+	if i := slices.IndexFunc(r.failures, func(o debug.LastFault) bool { return o.Part == part && o.Pod == pod && o.Text == text }); i >= 0 {
 		f.First, f.Count = r.failures[i].First, r.failures[i].Count+1
 		r.failures = slices.Delete(r.failures, i, i+1)
 	}
@@ -157,7 +137,7 @@ func (r *Recent) Fail(part, pod, text string, detail cause.Detail) {
 }
 
 // Failures returns the recorded errors, newest first.
-func (r *Recent) Failures() []Failure {
+func (r *Recent) Failures() []debug.LastFault {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	all := slices.Clone(r.failures)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/cause"
 )
 
@@ -37,7 +38,7 @@ func TestCalls(t *testing.T) {
 		r.Call("ADD", time.Duration(i+1)*time.Millisecond, i%10 == 0)
 	}
 	c.forward(30*time.Second + 1) // the DEL is older than a minute now
-	want := []Calls{
+	want := []debug.Calls{
 		{Name: "ADD", Total: 100, TotalFailed: 10, Span: Window, Count: 100, Failed: 10, P50: 50 * time.Millisecond, P99: 99 * time.Millisecond, Max: 100 * time.Millisecond},
 		{Name: "DEL", Total: 1, TotalFailed: 1, Span: Window},
 	}
@@ -78,7 +79,7 @@ func TestFailures(t *testing.T) {
 	r.Fail("upkeep", "", "other", cause.Detail{})
 	c.forward(time.Second)
 	r.Fail("planner", "ns/web", "no such\nnetwork \x1b[2J", cause.Detail{})
-	want := []Failure{
+	want := []debug.LastFault{
 		{At: start.Add(2 * time.Second), First: start, Count: 2, Part: "planner", Pod: "ns/web", Text: "no such network \uFFFD[2J"},
 		{At: start.Add(time.Second), First: start.Add(time.Second), Count: 1, Part: "upkeep", Text: "other"},
 	}
@@ -106,7 +107,7 @@ func TestHandler(t *testing.T) {
 	}
 	log.Warn("hook was too late", "pod_namespace", "ns", "pod", "db", "error", errors.New("2 s"))
 	log.WithGroup("g").Error("it is broken", "dir", "/x")
-	want := []Failure{
+	want := []debug.LastFault{
 		{At: start, First: start, Count: 1, Part: "reconcile", Text: "it is broken: dir /x"},
 		{At: start, First: start, Count: 1, Part: "reconcile", Pod: "ns/db", Text: "hook was too late: 2 s"},
 		{At: start, First: start, Count: 3, Part: "reconcile", Pod: "ns/web", Text: "status is not right: *: 403"},

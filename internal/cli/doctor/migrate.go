@@ -114,11 +114,9 @@ func (m *migration) readDaemon() {
 }
 
 // daemonKeys configure only the Multus daemon and shim.
-func daemonKeys() []string {
-	return []string{
-		"chrootDir", "socketDir", "daemonSocketDir", "perNodeCertificate", "connectionLimit", "metricsPort", "enablePprof", "multusConfigFile",
-		"cniConfigDir", "multusAutoconfigDir", "multusMasterCNI", "forceCNIVersion", "overrideNetworkName",
-	}
+var daemonKeys = []string{
+	"chrootDir", "socketDir", "daemonSocketDir", "perNodeCertificate", "connectionLimit", "metricsPort", "enablePprof", "multusConfigFile",
+	"cniConfigDir", "multusAutoconfigDir", "multusMasterCNI", "forceCNIVersion", "overrideNetworkName",
 }
 
 // checkKeys reports which Multus settings must be copied to the agent.
@@ -129,7 +127,7 @@ func (m *migration) checkKeys() {
 	for _, key := range m.keys.Keys() {
 		raw, _ := m.keys.Get(key)
 		switch {
-		case slices.Contains(daemonKeys(), key), slices.Contains(ownKeys(), key):
+		case slices.Contains(daemonKeys, key), slices.Contains(ownKeys, key):
 			idle = append(idle, key)
 		case !slices.ContainsFunc(netconf.Keys(), func(k netconf.Key) bool { return k.Name == key }):
 			m.addAt(ResultWarn, check, m.from[key], key, "is unknown to Weft and to Multus v4.3", "check the spelling; Weft ignores it with a warning")
@@ -148,9 +146,7 @@ func (m *migration) checkKeys() {
 }
 
 // ownKeys are set by the agent itself or covered by other checks.
-func ownKeys() []string {
-	return []string{"cniVersion", "name", "type", "capabilities", "kubeconfig", "delegates", "clusterNetwork", "runtimeConfig", "prevResult", "args", "ipam", "dns"}
-}
+var ownKeys = []string{"cniVersion", "name", "type", "capabilities", "kubeconfig", "delegates", "clusterNetwork", "runtimeConfig", "prevResult", "args", "ipam", "dns"}
 
 // weftKeys returns Weft's published configuration, or nil.
 func (m *migration) weftKeys() *netconf.Object {
@@ -179,7 +175,7 @@ func (m *migration) isDefault(key, raw string) bool {
 func compact(raw string) string { return strings.Join(strings.Fields(raw), "") }
 
 // criticalKeys must match: otherwise isolation is lost, or Multus' pods cannot be cleaned up.
-func criticalKeys() []string { return []string{"namespaceIsolation", "cniDir"} }
+var criticalKeys = []string{"namespaceIsolation", "cniDir"}
 
 // compareKey reports whether Weft has the same value for key, and adds a finding if not.
 func (m *migration) compareKey(check, key, raw string, own *netconf.Object) bool {
@@ -199,7 +195,7 @@ func (m *migration) compareKey(check, key, raw string, own *netconf.Object) bool
 	if have, ok := own.Get(key); ok && compact(string(have)) == compact(raw) {
 		return true
 	}
-	result := faultIf(slices.Contains(criticalKeys(), key))
+	result := faultIf(slices.Contains(criticalKeys, key))
 	m.addAt(result, check, m.from[key], key, "is "+compact(raw)+", but Weft has a different value", remedy)
 	return false
 }

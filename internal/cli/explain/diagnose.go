@@ -118,7 +118,7 @@ func examine(ctx context.Context, api rest.Finder, object rest.Object) (*examina
 		}
 	case !hasSandbox(pod):
 		ex.State = waiting
-		ex.Failure = ex.lastFailure(sandboxReasons()...)
+		ex.Failure = ex.lastFailure(sandboxReasons...)
 		ex.checkNode(ctx, len(ex.networks.Networks)+len(pod.Spec.ResourceClaims) > 0)
 	case pod.Spec.HostNetwork:
 		ex.State = "uses the node's network (spec.hostNetwork), so no network is attached to it"
@@ -162,7 +162,7 @@ func SandboxFailure(ctx context.Context, api rest.Finder, pod *corev1.Pod) *Fail
 	}
 	ex := &examination{Diagnosis: &Diagnosis{State: waiting}, api: api, pod: pod}
 	ex.readEvents(ctx)
-	return ex.lastFailure(sandboxReasons()...)
+	return ex.lastFailure(sandboxReasons...)
 }
 
 func hasSandbox(pod *corev1.Pod) bool {

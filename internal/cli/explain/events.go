@@ -19,11 +19,9 @@ import (
 )
 
 // sandboxReasons are the reasons of the kubelet's and Weft's events for a pod that cannot start.
-func sandboxReasons() []string {
-	return []string{
-		"FailedCreatePodSandBox", "FailedPrepareDynamicResources", "NetworkNotReady",
-		"PrepareFailed", planner.ReasonNoNetwork, planner.ReasonInvalid, planner.ReasonFailed, "AddressPoolFull",
-	}
+var sandboxReasons = []string{
+	"FailedCreatePodSandBox", "FailedPrepareDynamicResources", "NetworkNotReady",
+	"PrepareFailed", planner.ReasonNoNetwork, planner.ReasonInvalid, planner.ReasonFailed, "AddressPoolFull",
 }
 
 func (ex *examination) readEvents(ctx context.Context) {

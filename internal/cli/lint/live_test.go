@@ -10,12 +10,13 @@ import (
 	"testing"
 
 	"github.com/weftnet/weft/internal/agent/debug"
+	"github.com/weftnet/weft/internal/cni/plan"
 )
 
 // An out-of-range index from the agent is ignored, and attachments without decisions are kept.
 func TestPlannedByTheAgent(t *testing.T) {
 	p := planned("ns", "web", &debug.Plan{
-		Decisions:   []debug.Decision{{Attachment: 1 << 30, Subject: "network"}, {Attachment: -1, Subject: "device", Value: "v"}, {Attachment: 1, Subject: "interface", Value: "net1"}},
+		Decisions:   []plan.Decision{{Attachment: 1 << 30, Subject: "network"}, {Attachment: -1, Subject: "device", Value: "v"}, {Attachment: 1, Subject: "interface", Value: "net1"}},
 		Attachments: []debug.Planned{{Network: "pods", Interface: "eth0"}, {Network: "ns/a", Interface: "net1"}, {Network: "ns/b", Interface: "net2"}},
 	})
 	var names []string

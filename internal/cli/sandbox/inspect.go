@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -17,7 +16,6 @@ import (
 	"github.com/weftnet/weft/internal/cni/results"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/kernel"
-	"github.com/weftnet/weft/internal/host/statedir"
 )
 
 // inspect reads the pod's interfaces from the kernel and their networks from Weft's record.
@@ -143,5 +141,5 @@ func pluginTimes(phases []journal.Phase) map[int]time.Duration {
 }
 
 func openRecords() (*journal.Store, error) {
-	return journal.Open(filepath.Join(stateDir, statedir.Attachments), record.Kind)
+	return record.Open(stateDir)
 }

@@ -41,12 +41,13 @@ const (
 // Decision records one choice of Make, for weft explain.
 type Decision struct {
 	// Attachment is the index in the plan; -1 when it concerns the whole pod.
-	Attachment int
-	Subject    Subject
-	Value      string
-	Reason     string
-	// Object and Field locate the setting that caused the decision, as in errors. Both are optional.
-	Object, Field string
+	Attachment int     `json:"attachment"`
+	Subject    Subject `json:"subject"`
+	Value      string  `json:"value"`
+	Reason     string  `json:"reason"`
+	// Object and Field locate the setting that caused the decision, as in errors.
+	Object string `json:"object,omitempty"`
+	Field  string `json:"field,omitempty"`
 }
 
 // decision is a Decision keyed by draft.from, because its draft may not exist yet.

@@ -10,6 +10,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/selection"
+	"github.com/weftnet/weft/internal/facts"
 )
 
 // CNI_ARGS keys that Kubernetes runtimes set.
@@ -30,6 +31,12 @@ func (s Sandbox) ArgPairs() map[string]string {
 		}
 	}
 	return out
+}
+
+// Pod returns the pod that CNI_ARGS names. Its fields are empty outside Kubernetes.
+func (s Sandbox) Pod() facts.PodRef {
+	args := s.ArgPairs()
+	return facts.PodRef{Namespace: args[argNamespace], Name: args[argName], UID: args[argUID]}
 }
 
 // pair is one name=value item of CNI_ARGS.

@@ -16,7 +16,6 @@ import (
 	"github.com/weftnet/weft/internal/cni/plugin/delegate"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/cni/results"
-	"github.com/weftnet/weft/internal/host/journal"
 )
 
 const (
@@ -70,25 +69,13 @@ func blamesConfig(err error) bool {
 // rejectedBefore reports whether an earlier sandbox of the same pod still awaits cleanup of the same
 // rejected attachment.
 func (h *handler) rejectedBefore(s *record.Sandbox, a *record.Attachment) bool {
-	keys, err := h.store.Keys()
-	return err == nil && slices.ContainsFunc(keys, func(key journal.Key) bool {
-		st, err := h.store.Read(key)
-		if err != nil {
-			return false
-		}
-		other, err := record.Decode(st, h.boot)
-		if err != nil || podIdentity(other) != podIdentity(s) || !other.FirstCleanup.Before(s.FirstCleanup) {
-			return false
-		}
-		return slices.ContainsFunc(other.Attachments, func(b record.Attachment) bool {
-			return b.Rejected && b.Pending() && b.Network == a.Network && b.IfName == a.IfName
-		})
+	readable, _ := record.All(h.store, h.boot)
+	return slices.ContainsFunc(readable, func(other *record.Sandbox) bool {
+		return other.Body.Sandbox.Pod() == s.Body.Sandbox.Pod() && other.FirstCleanup.Before(s.FirstCleanup) &&
+			slices.ContainsFunc(other.Attachments, func(b record.Attachment) bool {
+				return b.Rejected && b.Pending() && b.Network == a.Network && b.IfName == a.IfName
+			})
 	})
-}
-
-func podIdentity(s *record.Sandbox) [3]string {
-	args := s.Body.Sandbox.ArgPairs()
-	return [3]string{args["K8S_POD_NAMESPACE"], args["K8S_POD_NAME"], args["K8S_POD_UID"]}
 }
 
 // reportAbandoned logs what an operator needs to clean up by hand. It also writes to abandonedLog,
@@ -102,9 +89,8 @@ func (t *transaction) reportAbandoned(s *record.Sandbox, a *record.Attachment, c
 			addresses = append(addresses, ip.Address.String())
 		}
 	}
-	args := s.Body.Sandbox.ArgPairs()
-	text := fmt.Sprintf("pod %s/%s, sandbox %s, network %s, interface %s: abandoning cleanup after %d attempts; check for leaked links and addresses (recorded: %s): %v",
-		args["K8S_POD_NAMESPACE"], args["K8S_POD_NAME"], s.Key, a.Network, a.IfName, s.Cleanups+1, cmp.Or(strings.Join(addresses, ", "), "none"), cause)
+	text := fmt.Sprintf("%s, sandbox %s, network %s, interface %s: abandoning cleanup after %d attempts; check for leaked links and addresses (recorded: %s): %v",
+		s.Body.Sandbox.Pod(), s.Key, a.Network, a.IfName, s.Cleanups+1, cmp.Or(strings.Join(addresses, ", "), "none"), cause)
 	t.log.warn(text)
 	t.abandoned = append(t.abandoned, text)
 

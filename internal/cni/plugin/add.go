@@ -198,33 +198,20 @@ func readinessError(file, text string) error {
 
 // writeIntent records the plan without waiting for the disk; see syncIntent.
 func (h *handler) writeIntent(rec *journal.Record, p *plan.Plan) error {
-	sandbox := h.req.sandbox
-	sandbox.Path = h.path()
-	ns := netnsAt(sandbox.Netns)
-	body, err := json.Marshal(record.Body{
-		Sandbox:     sandbox,
-		NetnsID:     ns.id,
-		NetnsUnique: ns.unique,
-		Host:        hostID(),
-		ConfName:    h.conf.Name,
-		CNIVersion:  h.conf.CNIVersion,
-		Plan:        *p,
-	})
-	if err != nil {
-		return stateError(h.key(), err)
-	}
-	return stateError(h.key(), rec.Announce(h.intent(p.PodUID, body)))
+	return h.begin(rec.Announce, p.PodUID, record.Body{Host: hostID(), ConfName: h.conf.Name, Plan: *p})
 }
 
-func (h *handler) intent(podUID string, body []byte) journal.Intent {
-	return journal.Intent{
-		Version: record.Version,
-		Kind:    record.Kind,
-		Key:     h.key(),
-		PodUID:  podUID,
-		Boot:    h.boot,
-		Owner:   journal.Self(),
-		Time:    time.Now().UTC(),
-		Body:    body,
+// begin completes body with this call's sandbox, and passes it to write as a record's first intent.
+func (h *handler) begin(write func(journal.Intent) error, podUID string, body record.Body) error {
+	ns := netnsAt(h.req.sandbox.Netns)
+	body.Sandbox, body.NetnsID, body.NetnsUnique, body.CNIVersion = h.req.sandbox, ns.id, ns.unique, h.conf.CNIVersion
+	body.Sandbox.Path = h.path()
+	raw, err := json.Marshal(body)
+	if err == nil {
+		err = write(journal.Intent{
+			Version: record.Version, Kind: record.Kind, Key: h.key(), PodUID: podUID,
+			Boot: h.boot, Owner: journal.Self(), Time: time.Now().UTC(), Body: raw,
+		})
 	}
+	return stateError(h.key(), err)
 }

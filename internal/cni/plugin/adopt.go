@@ -46,19 +46,9 @@ func (h *handler) adopt(ctx context.Context, o apply.Request) (apply.Response, e
 	if len(rec.State().Intents) > 0 {
 		return apply.Response{Outcome: apply.Done}, nil
 	}
-	ns, args := netnsAt(add.Sandbox.Netns), add.Sandbox.ArgPairs()
-	add.Sandbox.Path = h.path()
-	body, err := json.Marshal(record.Body{
-		Sandbox: add.Sandbox, NetnsID: ns.id, NetnsUnique: ns.unique, Host: hostID(),
-		ConfName: add.Conf.Name, CNIVersion: h.conf.CNIVersion,
-		Plugged: true, Adopted: true, Taken: []json.RawMessage{add.Result},
-		Plan: plan.Plan{
-			PodNamespace: args["K8S_POD_NAMESPACE"], PodName: args["K8S_POD_NAME"], PodUID: o.PodUID,
-			Attachments: []plan.Attachment{add.Attachment.Attachment},
-		},
+	pod := add.Sandbox.Pod()
+	return apply.Response{Outcome: apply.Done}, h.begin(rec.Begin, o.PodUID, record.Body{
+		Host: hostID(), ConfName: add.Conf.Name, Plugged: true, Adopted: true, Taken: []json.RawMessage{add.Result},
+		Plan: plan.Plan{PodNamespace: pod.Namespace, PodName: pod.Name, PodUID: o.PodUID, Attachments: []plan.Attachment{add.Attachment.Attachment}},
 	})
-	if err != nil {
-		return apply.Response{}, stateError(h.key(), err)
-	}
-	return apply.Response{Outcome: apply.Done}, stateError(h.key(), rec.Begin(h.intent(o.PodUID, body)))
 }

@@ -12,6 +12,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -151,21 +152,8 @@ const notOnHost = "cannot confirm that the cleanup runs in the container runtime
 
 // runtimeRanIn reports whether the runtime has run weft-cni in these namespaces since boot.
 func (h *handler) runtimeRanIn(here string) bool {
-	keys, err := h.store.Keys()
-	if err != nil {
-		return false
-	}
-	for _, key := range keys {
-		st, err := h.store.Read(key)
-		if err != nil || len(st.Intents) == 0 {
-			continue
-		}
-		s, err := record.Decode(st, h.boot)
-		if err == nil && s.Boot == h.boot && s.Body.Host == here {
-			return true
-		}
-	}
-	return false
+	readable, _ := record.All(h.store, h.boot)
+	return slices.ContainsFunc(readable, func(s *record.Sandbox) bool { return s.Boot == h.boot && s.Body.Host == here })
 }
 
 // hostID identifies this call's mount and network namespaces. It is empty if they are unknown.

@@ -5,7 +5,6 @@ package plugin
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -114,12 +113,7 @@ func (h *handler) importMultus(ctx context.Context, rec *journal.Record) error {
 	if !slices.ContainsFunc(found, func(a multuscache.Attachment) bool { return a.Default }) {
 		h.delConfigured(ctx, rec)
 	}
-	ns := netnsAt(sb.Netns)
-	body := record.Body{
-		Sandbox: sb, NetnsID: ns.id, NetnsUnique: ns.unique, ConfName: h.conf.Name,
-		CNIVersion: h.conf.CNIVersion, Scratch: h.conf.CNIDir,
-	}
-	body.Sandbox.Path = h.path()
+	body := record.Body{ConfName: h.conf.Name, Scratch: h.conf.CNIDir}
 	for _, a := range found {
 		if a.Args == "" {
 			a.Args = sb.Args
@@ -130,11 +124,7 @@ func (h *handler) importMultus(ctx context.Context, rec *journal.Record) error {
 		body.Plan.Attachments = append(body.Plan.Attachments, a.Attachment)
 		body.Taken = append(body.Taken, a.Result)
 	}
-	raw, err := json.Marshal(body)
-	if err != nil {
-		return stateError(h.key(), err)
-	}
-	return stateError(h.key(), rec.Begin(h.intent(sb.ArgPairs()["K8S_POD_UID"], raw)))
+	return h.begin(rec.Begin, sb.Pod().UID, body)
 }
 
 // removeMultusCache removes the Multus files that a record was imported from.

@@ -74,23 +74,6 @@ type request struct {
 	stdin   []byte
 }
 
-// variable describes a CNI_* environment variable.
-type variable struct {
-	name     string
-	needed   string // the commands that require it, separated by spaces
-	validate func(string) error
-}
-
-func variables() []variable {
-	return []variable{
-		{"CNI_CONTAINERID", "ADD DEL CHECK", netconf.NetworkName}, // same syntax as a network name
-		{"CNI_NETNS", "ADD CHECK", nil},
-		{"CNI_IFNAME", "ADD DEL CHECK", selection.InterfaceName},
-		{"CNI_ARGS", "", nil},
-		{"CNI_PATH", "ADD CHECK GC STATUS", nil}, // DEL uses the recorded path
-	}
-}
-
 const about = `weft-cni is the CNI plugin that attaches secondary networks to pods.
 
 The container runtime runs it with the CNI_* environment variables set and a
@@ -231,14 +214,17 @@ func versionOf(err error) string {
 // readRequest reads the request from the environment and stdin.
 func readRequest(p Process, command string) (request, error) {
 	req := request{command: command}
-	into := map[string]*string{
-		"CNI_CONTAINERID": &req.sandbox.ContainerID,
-		"CNI_NETNS":       &req.sandbox.Netns,
-		"CNI_IFNAME":      &req.sandbox.IfName,
-		"CNI_ARGS":        &req.sandbox.Args,
-		"CNI_PATH":        &req.sandbox.Path,
-	}
-	for _, v := range variables() {
+	for _, v := range []struct {
+		name, needed string // needed lists the commands that require the variable
+		into         *string
+		validate     func(string) error
+	}{
+		{"CNI_CONTAINERID", "ADD DEL CHECK", &req.sandbox.ContainerID, netconf.NetworkName}, // same syntax as a network name
+		{"CNI_NETNS", "ADD CHECK", &req.sandbox.Netns, nil},
+		{"CNI_IFNAME", "ADD DEL CHECK", &req.sandbox.IfName, selection.InterfaceName},
+		{"CNI_ARGS", "", &req.sandbox.Args, nil},
+		{"CNI_PATH", "ADD CHECK GC STATUS", &req.sandbox.Path, nil}, // DEL uses the recorded path
+	} {
 		value := p.Getenv(v.name)
 		needed := strings.Contains(" "+v.needed+" ", " "+command+" ")
 		switch {
@@ -249,7 +235,7 @@ func readRequest(p Process, command string) (request, error) {
 				return req, cnierr.New(cnierr.Environment, v.name, "", "%s %w", cnierr.Quote(value), err)
 			}
 		}
-		*into[v.name] = value
+		*v.into = value
 	}
 	// The ID becomes part of a file name. DEL treats an overlong one as an unknown sandbox.
 	if sb := req.sandbox; command == "ADD" || command == "CHECK" {

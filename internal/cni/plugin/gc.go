@@ -255,7 +255,9 @@ const defaultIfName = "eth0"
 // gcNetworks runs the delegates' GC. It blocks ADDs meanwhile, because a new address would be missing
 // from the valid attachments and be released.
 func (h *handler) gcNetworks(ctx context.Context, nets networks, podNetwork string) error {
-	gate, err := h.blockAdds(ctx)
+	drain, cancel := context.WithTimeout(ctx, drainTimeout)
+	defer cancel()
+	gate, err := h.lockGate(drain, syscall.LOCK_EX)
 	if err != nil {
 		return err
 	}
@@ -269,10 +271,10 @@ func (h *handler) gcNetworks(ctx context.Context, nets networks, podNetwork stri
 		return err
 	}
 	defer slots.Release(slot)
-	all := nets.sorted()
 	var errs []error
-	for i, n := range all {
-		ctx, cancel := delegate.Share(ctx, len(all)-i, undoShare)
+	for i, key := range slices.Sorted(maps.Keys(nets)) {
+		n := nets[key]
+		ctx, cancel := delegate.Share(ctx, len(nets)-i, undoShare)
 		call := delegate.Call{Network: h.withoutWhereabouts(n), Path: h.path(), Inherit: []*os.File{slot}}
 		if err := h.runner.GC(ctx, call, live[n.Name]); err != nil {
 			errs = append(errs, fmt.Errorf("network %s: %w", n.Name, err))
@@ -293,36 +295,20 @@ func (n networks) add(conf netconf.Network) {
 	n[string(bytes.Join(parts, []byte{0}))] = conf
 }
 
-func (n networks) sorted() []netconf.Network {
-	keys := slices.Sorted(maps.Keys(n))
-	out := make([]netconf.Network, 0, len(keys))
-	for _, k := range keys {
-		out = append(out, n[k])
-	}
-	return out
-}
-
 // blockGC keeps the delegates' GC from running until the returned file is closed or the process dies.
-// ADDs share the lock and GC takes it exclusively. Both take the turnstile lock first, so a steady
-// stream of ADDs cannot starve GC.
 func (h *handler) blockGC(ctx context.Context) (*os.File, error) {
-	turnstile, err := h.flock(ctx, "gc.turnstile", syscall.LOCK_SH)
-	if err != nil {
-		return nil, err
-	}
-	defer turnstile.Close()
-	return h.flock(ctx, "gc.gate", syscall.LOCK_SH)
+	return h.lockGate(ctx, syscall.LOCK_SH)
 }
 
-func (h *handler) blockAdds(ctx context.Context) (*os.File, error) {
-	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
-	defer cancel()
-	turnstile, err := h.flock(ctx, "gc.turnstile", syscall.LOCK_EX)
+// lockGate takes the lock that ADDs share and GC holds exclusively. Both take the turnstile lock first,
+// so a steady stream of ADDs cannot starve GC.
+func (h *handler) lockGate(ctx context.Context, how int) (*os.File, error) {
+	turnstile, err := h.flock(ctx, "gc.turnstile", how)
 	if err != nil {
 		return nil, err
 	}
 	defer turnstile.Close()
-	return h.flock(ctx, "gc.gate", syscall.LOCK_EX)
+	return h.flock(ctx, "gc.gate", how)
 }
 
 func (h *handler) flock(ctx context.Context, name string, how int) (*os.File, error) {

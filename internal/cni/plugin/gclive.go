@@ -4,9 +4,8 @@
 package plugin
 
 import (
-	"errors"
+	"cmp"
 	"fmt"
-	"io/fs"
 	"path/filepath"
 	"slices"
 
@@ -52,39 +51,14 @@ func (l liveSet) add(network, containerID, ifName string) {
 // liveByName returns the attachments in use, by CNI network name.
 func (h *handler) liveByName(podNetwork string) (map[string][]netconf.ValidAttachment, error) {
 	live := liveSet{map[string][]netconf.ValidAttachment{}, map[string]bool{}}
-	for _, add := range []func(liveSet) error{
-		h.liveRecords, h.liveMultus,
-		func(live liveSet) error { return h.liveUnknown(live, podNetwork) },
-	} {
-		if err := add(live); err != nil {
-			return nil, err
-		}
-	}
-	return live.byName, nil
+	return live.byName, cmp.Or(h.liveRecords(live), h.liveMultus(live), h.liveUnknown(live, podNetwork))
 }
 
 // liveRecords adds the recorded attachments. An unreadable record is an error, because GC could
 // release addresses that it holds.
 func (h *handler) liveRecords(live liveSet) error {
-	keys, err := h.store.Keys()
-	if err != nil {
-		return stateError("", err)
-	}
-	for _, key := range keys {
-		st, err := h.store.Read(key)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue // deleted since the keys were listed
-		}
-		if err != nil {
-			return stateError(key, err)
-		}
-		if len(st.Intents) == 0 {
-			continue
-		}
-		s, err := record.Decode(st, h.boot)
-		if err != nil {
-			return stateError(key, err)
-		}
+	all, err := record.All(h.store, h.boot)
+	for _, s := range all {
 		live.containers[s.Body.Sandbox.ContainerID] = true
 		for _, a := range s.Attachments {
 			if !a.Undone {
@@ -92,7 +66,7 @@ func (h *handler) liveRecords(live liveSet) error {
 			}
 		}
 	}
-	return nil
+	return stateError("", err)
 }
 
 // liveMultus adds the attachments in Multus' cache files.

@@ -22,7 +22,6 @@ import (
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/slots"
-	"github.com/weftnet/weft/internal/host/statedir"
 	"github.com/weftnet/weft/internal/wake"
 )
 
@@ -93,7 +92,7 @@ func (h *handler) configure() error {
 
 // open opens the journal, creating its directories.
 func (h *handler) open() error {
-	store, err := journal.Open(filepath.Join(h.conf.StateDir, statedir.Attachments), record.Kind)
+	store, err := record.Open(h.conf.StateDir)
 	if err != nil {
 		return &cnierr.Error{Code: cnierr.State, Object: "stateDir " + h.conf.StateDir, Text: err.Error(), Err: err}
 	}

@@ -19,31 +19,23 @@ import (
 // logger writes to stderr and, once configured, to logFile. Each line is a single write, because many
 // processes append to the same file.
 type logger struct {
-	stderr io.Writer
-	file   *os.File
-	level  int
-	prefix string
-	logged []string // configuration warnings already logged; the plan repeats them
+	stderr  io.Writer
+	file    *os.File
+	verbose bool // log debug lines too
+	prefix  string
+	logged  []string // configuration warnings already logged; the plan repeats them
 }
-
-// Warnings and errors are always logged. logLevel "verbose" or "debug" adds debug lines.
-const (
-	levelWarn = iota
-	levelDebug
-)
 
 func newLogger(stderr io.Writer, req request) *logger {
 	prefix := "weft-cni " + req.command
 	if req.sandbox.ContainerID != "" {
 		prefix += " container_id=" + cnierr.Bound(req.sandbox.ContainerID, 64) + " if_name=" + cnierr.Bound(req.sandbox.IfName, 16)
 	}
-	return &logger{stderr: stderr, level: levelWarn, prefix: prefix}
+	return &logger{stderr: stderr, prefix: prefix}
 }
 
 func (l *logger) configure(c netconf.Log) {
-	if c.Level == "debug" || c.Level == "verbose" {
-		l.level = levelDebug
-	}
+	l.verbose = c.Level == "debug" || c.Level == "verbose"
 	if c.File != "" {
 		rotate(c)
 		file, err := openLog(c.File)
@@ -112,14 +104,16 @@ func (l *logger) warnings(ws []cnierr.Warning) {
 	}
 }
 
-func (l *logger) error(text string) { l.write(levelWarn, "error", text) }
-func (l *logger) warn(text string)  { l.write(levelWarn, "warning", text) }
-func (l *logger) debug(text string) { l.write(levelDebug, "debug", text) }
+func (l *logger) error(text string) { l.write("error", text) }
+func (l *logger) warn(text string)  { l.write("warning", text) }
 
-func (l *logger) write(level int, word, text string) {
-	if level > l.level {
-		return
+func (l *logger) debug(text string) {
+	if l.verbose {
+		l.write("debug", text)
 	}
+}
+
+func (l *logger) write(word, text string) {
 	line := fmt.Sprintf("%s %s %s: %s\n", time.Now().UTC().Format(time.RFC3339Nano), l.prefix, word, cnierr.Bound(text, maxErrorText))
 	_, _ = io.WriteString(l.stderr, line)
 	if l.file != nil {

@@ -88,7 +88,7 @@ func (h *handler) agentDown(err error) bool {
 func (h *handler) requestPlan(ctx context.Context, annotations map[string]string) (*plan.Plan, error) {
 	client, err := h.connect(ctx)
 	if errors.Is(err, errNoKubernetes) {
-		if h.req.sandbox.ArgPairs()["K8S_POD_NAME"] != "" {
+		if h.req.sandbox.Pod().Name != "" {
 			h.log.warn("configuration " + h.conf.Name + ": ignoring the pod's network annotations; " +
 				"set agentSocket, kubeconfig or manifests to use them")
 		}
@@ -119,11 +119,11 @@ func (h *handler) requestPlan(ctx context.Context, annotations map[string]string
 // checkClaimed rejects a plan made without the agent if the pod has prepared DRA devices. Only the
 // agent can move them, and the pod must not start without them. Pods from manifests have none.
 func (h *handler) checkClaimed(p *plan.Plan) error {
-	args := h.req.sandbox.ArgPairs()
-	if args["K8S_POD_NAME"] == "" || !h.hasPreparedDevices(cmp.Or(p.PodUID, args["K8S_POD_UID"])) {
+	pod := h.req.sandbox.Pod()
+	if pod.Name == "" || !h.hasPreparedDevices(cmp.Or(p.PodUID, pod.UID)) {
 		return nil
 	}
-	return cnierr.New(cnierr.TryLater, "pod "+args["K8S_POD_NAMESPACE"]+"/"+args["K8S_POD_NAME"], "",
+	return cnierr.New(cnierr.TryLater, pod.String(), "",
 		"the pod's DRA devices require weft-agent, which is not reachable at %s; check the agent on this node%s", h.conf.AgentSocket, cause.AgentDown.Tag())
 }
 
@@ -199,13 +199,8 @@ func (h *handler) planWithoutAgent(annotations map[string]string) *plan.Plan {
 	if annotations == nil {
 		return nil
 	}
-	args := h.req.sandbox.ArgPairs()
-	pod := &plan.Pod{
-		Namespace:   args["K8S_POD_NAMESPACE"],
-		Name:        args["K8S_POD_NAME"],
-		UID:         args["K8S_POD_UID"],
-		Annotations: annotations,
-	}
+	ref := h.req.sandbox.Pod()
+	pod := &plan.Pod{Namespace: ref.Namespace, Name: ref.Name, UID: ref.UID, Annotations: annotations}
 	if pod.Name == "" || h.hasPreparedDevices(pod.UID) {
 		return nil
 	}

@@ -12,7 +12,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strconv"
 	"time"
 
 	"k8s.io/apimachinery/pkg/version"
@@ -119,15 +118,7 @@ func (d *Driver) supported(ctx context.Context) bool {
 
 // versionSupported treats an unparsable version as supported.
 func versionSupported(v *version.Info) bool {
-	number := func(s string) (int, bool) {
-		end := 0
-		for end < len(s) && s[end] >= '0' && s[end] <= '9' {
-			end++
-		}
-		n, err := strconv.Atoi(s[:end])
-		return n, err == nil
-	}
-	major, ok := number(v.Major)
-	minor, ok2 := number(v.Minor)
-	return !ok || !ok2 || major > minMajor || major == minMajor && minor >= minMinor
+	var major, minor int
+	_, err := fmt.Sscanf(v.Major+" "+v.Minor, "%d %d", &major, &minor) // some providers append "+"
+	return err != nil || major > minMajor || major == minMajor && minor >= minMinor
 }

@@ -4,6 +4,7 @@
 package kubelet
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -76,15 +77,7 @@ type Registration struct {
 
 // New returns a Registration that does nothing until Run.
 func New(cfg Config, log *slog.Logger) *Registration {
-	if cfg.Boot == "" {
-		cfg.Boot = journal.BootID()
-	}
-	if cfg.Slow == 0 {
-		cfg.Slow = slow
-	}
-	if cfg.Check == 0 {
-		cfg.Check = check
-	}
+	cfg.Boot, cfg.Slow, cfg.Check = cmp.Or(cfg.Boot, journal.BootID()), cmp.Or(cfg.Slow, slow), cmp.Or(cfg.Check, check)
 	if cfg.Report == nil {
 		cfg.Report = func(Status) {}
 	}

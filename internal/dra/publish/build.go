@@ -36,44 +36,20 @@ type Config struct {
 }
 
 // Kind classifies a Problem.
-type Kind int
+type Kind string
 
 // Kinds of problems.
 const (
-	DriverInvalid      Kind = iota + 1 // invalid driver or node name
-	PoolInvalid                        // invalid pool name
-	DeviceInvalid                      // the API server would reject the device
-	AttributeLeftOut                   // a pool attribute is too long
-	Conflict                           // a device matches several pools
-	Ambiguous                          // a device's allocations contradict each other
-	PoolGone                           // a prepared device's pool was removed
-	ForeignAllocations                 // a device is allocated under another driver or pool name
-	Unavailable                        // Prepare would reject the device
+	DriverInvalid      Kind = "driver_invalid"     // invalid driver or node name
+	PoolInvalid        Kind = "pool_invalid"       // invalid pool name
+	DeviceInvalid      Kind = "device_invalid"     // the API server would reject the device
+	AttributeLeftOut   Kind = "attribute_left_out" // a pool attribute is too long
+	Conflict           Kind = "conflict"           // a device matches several pools
+	Ambiguous          Kind = "ambiguous"          // a device's allocations contradict each other
+	PoolGone           Kind = "pool_gone"          // a prepared device's pool was removed
+	ForeignAllocations Kind = "elsewhere"          // a device is allocated under another driver or pool name
+	Unavailable        Kind = "unavailable"        // Prepare would reject the device
 )
-
-func (k Kind) String() string {
-	switch k {
-	case DriverInvalid:
-		return "driver_invalid"
-	case PoolInvalid:
-		return "pool_invalid"
-	case DeviceInvalid:
-		return "device_invalid"
-	case AttributeLeftOut:
-		return "attribute_left_out"
-	case Conflict:
-		return "conflict"
-	case Ambiguous:
-		return "ambiguous"
-	case PoolGone:
-		return "pool_gone"
-	case ForeignAllocations:
-		return "elsewhere"
-	case Unavailable:
-		return "unavailable"
-	}
-	return fmt.Sprintf("kind %d", int(k))
-}
 
 // NeedsAction reports whether an administrator must act. Other problems resolve themselves.
 func (k Kind) NeedsAction() bool { return k != PoolGone && k != ForeignAllocations }
@@ -125,7 +101,7 @@ func build(c Config, devices []device.Device, allocations []device.Allocation, b
 		problems = append(problems, p.problems...)
 	}
 	slices.SortFunc(problems, func(a, b Problem) int {
-		return cmp.Or(strings.Compare(a.Pool, b.Pool), strings.Compare(a.Device, b.Device), int(a.Kind)-int(b.Kind))
+		return cmp.Or(strings.Compare(a.Pool, b.Pool), strings.Compare(a.Device, b.Device), cmp.Compare(a.Kind, b.Kind))
 	})
 	return out, problems
 }

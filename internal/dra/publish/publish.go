@@ -162,7 +162,7 @@ func (p *Publisher) logProblems(ctx context.Context, before, now []Problem) {
 		if problem.Kind.NeedsAction() {
 			level = slog.LevelError
 		}
-		p.opts.Log.Log(ctx, level, "device or pool is not published as configured", "kind", problem.Kind.String(),
+		p.opts.Log.Log(ctx, level, "device or pool is not published as configured", "kind", problem.Kind,
 			"pool", problem.Pool, "device", problem.Device, "reason", problem.Reason)
 	}
 }

@@ -6,7 +6,6 @@ package state
 import (
 	"fmt"
 	"io"
-	"iter"
 	"log/slog"
 	"maps"
 	"reflect"
@@ -230,34 +229,32 @@ func (s *Store) Allocation(key device.Key) (device.Allocation, bool) {
 }
 
 // Devices returns the inventory, sorted by name.
-func (s *Store) Devices() []Row { return rows(s.devices.All(s.db.ReadTxn())) }
+func (s *Store) Devices() []Row { return statedb.Collect(s.devices.All(s.db.ReadTxn())) }
 
 // Allocations returns all allocations.
-func (s *Store) Allocations() []device.Allocation { return rows(s.allocations.All(s.db.ReadTxn())) }
+func (s *Store) Allocations() []device.Allocation {
+	return statedb.Collect(s.allocations.All(s.db.ReadTxn()))
+}
 
 // Snapshot returns a consistent view of both tables.
 func (s *Store) Snapshot() ([]Row, []device.Allocation) {
 	txn := s.db.ReadTxn()
-	return rows(s.devices.All(txn)), rows(s.allocations.All(txn))
+	return statedb.Collect(s.devices.All(txn)), statedb.Collect(s.allocations.All(txn))
 }
 
 // OfClaim returns a claim's allocations.
 func (s *Store) OfClaim(uid types.UID) []device.Allocation {
-	return rows(s.allocations.List(s.db.ReadTxn(), s.byClaim.Query(uid)))
+	return statedb.Collect(s.allocations.List(s.db.ReadTxn(), s.byClaim.Query(uid)))
 }
 
 // OfPod returns a pod's allocations.
 func (s *Store) OfPod(uid types.UID) []device.Allocation {
-	return rows(s.allocations.List(s.db.ReadTxn(), s.byPod.Query(uid)))
+	return statedb.Collect(s.allocations.List(s.db.ReadTxn(), s.byPod.Query(uid)))
 }
 
 // OfDevice returns a device's allocations. A shared device has several.
 func (s *Store) OfDevice(name string) []device.Allocation {
-	return rows(s.allocations.List(s.db.ReadTxn(), s.byDevice.Query(name)))
-}
-
-func rows[T any](all iter.Seq2[T, statedb.Revision]) []T {
-	return statedb.Collect(all)
+	return statedb.Collect(s.allocations.List(s.db.ReadTxn(), s.byDevice.Query(name)))
 }
 
 // Dump writes a JSON object that maps each table name to its rows.

@@ -44,10 +44,7 @@ func RemoveNetns(path string) error {
 	if err := unix.Unmount(path, unix.MNT_DETACH); err != nil && !errors.Is(err, unix.EINVAL) {
 		return fmt.Errorf("unmount network namespace %s: %w", path, err)
 	}
-	if err := os.Remove(path); err != nil {
-		return fmt.Errorf("remove network namespace: %w", err)
-	}
-	return nil
+	return wrap("remove network namespace", os.Remove(path))
 }
 
 // AddVeth creates a veth pair with peer in the other namespace. Both ends are down.
@@ -56,10 +53,7 @@ func (n *Netns) AddVeth(name string, other *Netns, peer string) error {
 		LinkAttrs: netlink.LinkAttrs{Name: name}, PeerName: peer,
 		PeerNamespace: netlink.NsFd(int(other.file.Fd())),
 	}
-	if err := n.handle.LinkAdd(veth); err != nil {
-		return fmt.Errorf("add veth %s: %w", name, err)
-	}
-	return nil
+	return wrap(fmt.Sprintf("add veth %s", name), n.handle.LinkAdd(veth))
 }
 
 // AddBridge creates a bridge, which is down.
@@ -76,10 +70,7 @@ func (n *Netns) RemoveLink(name string) error {
 	if err != nil {
 		return err
 	}
-	if err := n.handle.LinkDel(link); err != nil {
-		return fmt.Errorf("remove link %s: %w", name, err)
-	}
-	return nil
+	return wrap(fmt.Sprintf("remove link %s", name), n.handle.LinkDel(link))
 }
 
 // SetUp brings a link up, or takes it down.
@@ -92,10 +83,7 @@ func (n *Netns) SetUp(name string, up bool) error {
 	if up {
 		set = n.handle.LinkSetUp
 	}
-	if err := set(link); err != nil {
-		return fmt.Errorf("set link %s up=%t: %w", name, up, err)
-	}
-	return nil
+	return wrap(fmt.Sprintf("set link %s up=%t", name, up), set(link))
 }
 
 // AddAddr adds an address to a link. IPv6 duplicate address detection is skipped.

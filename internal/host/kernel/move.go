@@ -133,8 +133,5 @@ func (n *Netns) undo(l netlink.Link, target *Netns, wasUp bool) error {
 	if !wasUp {
 		return nil
 	}
-	if err := n.handle.LinkSetUp(l); err != nil {
-		return fmt.Errorf("bring link %s up again: %w", attrs.Name, err)
-	}
-	return nil
+	return wrap(fmt.Sprintf("bring link %s up again", attrs.Name), n.handle.LinkSetUp(l))
 }

@@ -83,12 +83,8 @@ func (n *Netns) taken(name string) error {
 // current one and the error includes a *ClashError.
 func (h *Host) Restore(ns Namespace, index int, want LinkState) (Link, error) {
 	var restored Link
-	err := inside(ns, func(n *Netns) error {
-		l, err := n.handle.LinkByIndex(index)
-		if err != nil {
-			return fmt.Errorf("find link %d in %s: %w", index, n.path, noLink(err))
-		}
-		err = n.restore(l, want)
+	err := change(ns, index, func(n *Netns, l netlink.Link) error {
+		err := n.restore(l, want)
 		if l, again := n.handle.LinkByIndex(index); again != nil {
 			return errors.Join(err, noLink(again))
 		} else if restored, again = n.describe(l); again != nil {
@@ -174,10 +170,7 @@ func (n *Netns) setMAC(l netlink.Link, mac net.HardwareAddr) error {
 }
 
 func wrap(what string, err error) error {
-	if err != nil {
-		return fmt.Errorf("%s: %w", what, err)
-	}
-	return nil
+	return wrap(fmt.Sprintf("%s", what), err)
 }
 
 // dropAddrs removes all addresses except IPv6 link-local ones, which the kernel manages.

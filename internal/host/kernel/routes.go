@@ -4,6 +4,7 @@
 package kernel
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -135,24 +136,8 @@ func gateway(gw net.IP, via netlink.Destination) netip.Addr {
 // Router-advertised routes remain with lower preference. An unreachable gateway fails without changing
 // anything. The result is verified with VerifyDefaultRoute.
 func (n *Netns) SetDefaultRoute(ifName string, gw netip.Addr) error {
-	if !gw.IsValid() || gw.IsUnspecified() || gw.IsMulticast() {
-		return fmt.Errorf("set default route via %s dev %s: invalid gateway address", gw, ifName)
-	}
 	gw = gw.Unmap().WithZone("")
-	link, err := n.link(ifName)
-	if err != nil {
-		return fmt.Errorf("set default route via %s dev %s: %w", gw, ifName, err)
-	}
-	// For IPv4 the kernel accepts a local address as gateway, which yields a useless route.
-	if taken, err := n.hasAddr(gw); err != nil {
-		return fmt.Errorf("set default route via %s dev %s: %w", gw, ifName, err)
-	} else if taken {
-		return fmt.Errorf("set default route via %s dev %s: the gateway is a local address", gw, ifName)
-	}
-	if err := n.setDefault(link, gw); err != nil {
-		return fmt.Errorf("set default route via %s dev %s: %w", gw, ifName, err)
-	}
-	return nil
+	return wrap(fmt.Sprintf("set default route via %s dev %s", gw, ifName), n.setDefault(ifName, gw))
 }
 
 func (n *Netns) hasAddr(addr netip.Addr) (bool, error) {
@@ -165,7 +150,18 @@ func (n *Netns) hasAddr(addr netip.Addr) (bool, error) {
 	return false, err
 }
 
-func (n *Netns) setDefault(link netlink.Link, gw netip.Addr) error {
+func (n *Netns) setDefault(ifName string, gw netip.Addr) error {
+	if !gw.IsValid() || gw.IsUnspecified() || gw.IsMulticast() {
+		return errors.New("invalid gateway address")
+	}
+	link, err := n.link(ifName)
+	if err != nil {
+		return err
+	}
+	// For IPv4 the kernel accepts a local address as gateway, which yields a useless route.
+	if taken, err := n.hasAddr(gw); taken || err != nil {
+		return cmp.Or(err, errors.New("the gateway is a local address"))
+	}
 	family := FamilyOf(gw)
 	_, advertised, err := n.defaults(family)
 	if err != nil {

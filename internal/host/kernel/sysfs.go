@@ -330,22 +330,14 @@ func parseVirtfn(name string) (int, bool) {
 
 // netdevs returns link names, the uplink first.
 func (r *reader) netdevs() []string {
-	dir, err := r.dir.openDir("net")
-	if err != nil {
-		r.fail(err) // fs.ErrNotExist: unbound, or the driver has no link
-		return nil
-	}
-	defer dir.close()
-	names, err := dir.names()
-	r.fail(err)
+	names := r.entries("net") // none if unbound, or if the driver has no link
 	if len(names) < 2 {
 		return names
 	}
-	slices.Sort(names)
 	port := map[string]int{}
 	for _, name := range names {
 		// A driver without port names (EOPNOTSUPP) has no representors.
-		if s, err := dir.read(path.Join(name, "phys_port_name")); err == nil {
+		if s, err := r.dir.read(path.Join("net", name, "phys_port_name")); err == nil {
 			port[name] = rank(s)
 		}
 	}
@@ -401,20 +393,16 @@ func (h *Host) SetNumVFs(pf PCIAddr, n int) error {
 		return err
 	}
 	err := writeAttr(h.sysfs, path.Join(devices, string(pf), "sriov_numvfs"), strconv.Itoa(n))
-	if err != nil {
-		return fmt.Errorf("set number of VFs of %s to %d: %w", pf, n, err)
+	if err == nil {
+		err = h.withFunction(pf, func(r *reader) error {
+			got, err := r.parsed("sriov_numvfs", 0)
+			if err == nil && int(got) != n {
+				err = fmt.Errorf("sriov_numvfs is %d after the write", got)
+			}
+			return err
+		})
 	}
-	err = h.withFunction(pf, func(r *reader) error {
-		got, err := r.parsed("sriov_numvfs", 0)
-		if err == nil && int(got) != n {
-			err = fmt.Errorf("sriov_numvfs is %d after the write", got)
-		}
-		return err
-	})
-	if err != nil {
-		return fmt.Errorf("set number of VFs of %s to %d: %w", pf, n, err)
-	}
-	return nil
+	return wrap(fmt.Sprintf("set number of VFs of %s to %d", pf, n), err)
 }
 
 // writeAttr writes a sysfs or sysctl file. It never creates one, so a wrong path fails.

@@ -25,11 +25,9 @@ type Tuning struct {
 	Ethtool    map[uint32][]byte `json:"ethtool,omitempty"`    // by the command that reads them
 }
 
-func tunedAttributes() []uint16 {
-	return []uint16{
-		unix.IFLA_BROADCAST, unix.IFLA_TXQLEN, unix.IFLA_LINKMODE, unix.IFLA_IFALIAS, unix.IFLA_GROUP, unix.IFLA_GSO_MAX_SEGS,
-		unix.IFLA_GSO_MAX_SIZE, unix.IFLA_GRO_MAX_SIZE, unix.IFLA_GSO_IPV4_MAX_SIZE, unix.IFLA_GRO_IPV4_MAX_SIZE,
-	}
+var tunedAttributes = []uint16{
+	unix.IFLA_BROADCAST, unix.IFLA_TXQLEN, unix.IFLA_LINKMODE, unix.IFLA_IFALIAS, unix.IFLA_GROUP, unix.IFLA_GSO_MAX_SEGS,
+	unix.IFLA_GSO_MAX_SIZE, unix.IFLA_GRO_MAX_SIZE, unix.IFLA_GSO_IPV4_MAX_SIZE, unix.IFLA_GRO_IPV4_MAX_SIZE,
 }
 
 // ethtoolSetting is a pair of commands. Their structs consist of the command and 32-bit words.
@@ -42,14 +40,12 @@ type ethtoolSetting struct {
 // featureBlocks is the kernel's ETHTOOL_DEV_FEATURE_WORDS.
 const featureBlocks = 2
 
-func ethtoolSettings() []ethtoolSetting {
-	return []ethtoolSetting{
-		{"features", unix.ETHTOOL_GFEATURES, unix.ETHTOOL_SFEATURES, 1 + 4*featureBlocks},
-		{"private flags", unix.ETHTOOL_GPFLAGS, unix.ETHTOOL_SPFLAGS, 1},
-		{"channels", unix.ETHTOOL_GCHANNELS, unix.ETHTOOL_SCHANNELS, 8},
-		{"ring sizes", unix.ETHTOOL_GRINGPARAM, unix.ETHTOOL_SRINGPARAM, 8},
-		{"interrupt coalescing", unix.ETHTOOL_GCOALESCE, unix.ETHTOOL_SCOALESCE, 22},
-	}
+var ethtoolSettings = []ethtoolSetting{
+	{"features", unix.ETHTOOL_GFEATURES, unix.ETHTOOL_SFEATURES, 1 + 4*featureBlocks},
+	{"private flags", unix.ETHTOOL_GPFLAGS, unix.ETHTOOL_SPFLAGS, 1},
+	{"channels", unix.ETHTOOL_GCHANNELS, unix.ETHTOOL_SCHANNELS, 8},
+	{"ring sizes", unix.ETHTOOL_GRINGPARAM, unix.ETHTOOL_SRINGPARAM, 8},
+	{"interrupt coalescing", unix.ETHTOOL_GCOALESCE, unix.ETHTOOL_SCOALESCE, 22},
 }
 
 // Tuning reads a link's tuning. It omits the ethtool settings that the driver does not report.
@@ -71,12 +67,12 @@ func (n *Netns) tuning(l netlink.Link) (Tuning, error) {
 	if err != nil || len(answers) == 0 {
 		return t, cmp.Or(noLink(err), ErrNoLink)
 	}
-	for _, kind := range tunedAttributes() {
+	for _, kind := range tunedAttributes {
 		if value := attribute(answers[0][unix.SizeofIfInfomsg:], kind); value != nil || kind == unix.IFLA_IFALIAS {
 			t.Attributes[kind] = value
 		}
 	}
-	for _, s := range ethtoolSettings() {
+	for _, s := range ethtoolSettings {
 		words := make([]uint32, s.words)
 		if s.get == unix.ETHTOOL_GFEATURES {
 			words[0] = featureBlocks
@@ -107,7 +103,7 @@ func (h *Host) SetTuning(ns Namespace, index int, want Tuning) error {
 				errs = append(errs, wrap(fmt.Sprintf("restore netlink attribute %d of %s", kind, l.Attrs().Name), n.setAttribute(index, kind, value)))
 			}
 		}
-		for _, s := range ethtoolSettings() {
+		for _, s := range ethtoolSettings {
 			value := want.Ethtool[s.get]
 			if value == nil || bytes.Equal(value, got.Ethtool[s.get]) {
 				continue

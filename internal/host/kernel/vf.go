@@ -55,10 +55,7 @@ func (h *Host) SetVF(pf PCIAddr, vf int, change VFChange) error {
 	if err == nil {
 		err = h.uplink(pf, func(n *Netns, l netlink.Link) error { return n.setVF(l, vf, change) })
 	}
-	if err != nil {
-		return fmt.Errorf("set VF %d of %s: %w", vf, pf, err)
-	}
-	return nil
+	return wrap(fmt.Sprintf("set VF %d of %s", vf, pf), err)
 }
 
 // renames limits retries when a PF's link is renamed during a lookup.

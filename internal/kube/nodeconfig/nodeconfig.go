@@ -4,8 +4,8 @@
 package nodeconfig
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"log/slog"
 	"sync"
 	"time"
@@ -58,23 +58,8 @@ const (
 )
 
 // New returns a Follower without contacting the server.
-func New(cfg Config) (*Follower, error) {
-	var errs []error
-	if cfg.Node == "" {
-		errs = append(errs, errors.New("node: is missing"))
-	}
-	if cfg.API == nil {
-		errs = append(errs, errors.New("api: is missing"))
-	}
-	if err := errors.Join(errs...); err != nil {
-		return nil, err
-	}
-	if cfg.Changed == nil {
-		cfg.Changed = func(*v2alpha1.CiliumNetworkDriverNodeConfig) {}
-	}
-	if cfg.Manager == "" {
-		cfg.Manager = "weft-agent"
-	}
+func New(cfg Config) *Follower {
+	cfg.Manager = cmp.Or(cfg.Manager, "weft-agent")
 	f := &Follower{cfg: cfg, events: flowcontrol.NewTokenBucketRateLimiter(eventsPerSecond, eventBurst)}
 	f.cache = watch.New(cfg.API, watch.Config[*nodeConfig, nodeConfig]{
 		What: f.object(), Kind: v2alpha1.GroupVersion().WithKind(v2alpha1.NodeConfigKind), Resource: v2alpha1.NodeConfigResource,
@@ -84,7 +69,7 @@ func New(cfg Config) (*Follower, error) {
 		Changed: func(types.NamespacedName, *nodeConfig, *nodeConfig) { f.update() },
 		Listed:  f.listed,
 	}, cfg.Log)
-	return f, nil
+	return f
 }
 
 func (f *Follower) String() string { return "configuration of node " + f.cfg.Node }

@@ -24,9 +24,7 @@ import (
 var ErrNoLauncher = errors.New("no libvirt socket found in the launcher pod")
 
 // sockets lists the socket paths of virtqemud and of the monolithic libvirtd.
-func sockets() []string {
-	return []string{"run/libvirt/virtqemud-sock", "run/libvirt/libvirt-sock", "var/run/libvirt/virtqemud-sock", "var/run/libvirt/libvirt-sock"}
-}
+var sockets = []string{"run/libvirt/virtqemud-sock", "run/libvirt/libvirt-sock", "var/run/libvirt/virtqemud-sock", "var/run/libvirt/libvirt-sock"}
 
 // Processes indexes the node's processes by pod. All watchers share one.
 type Processes struct {

@@ -28,7 +28,7 @@ func (l Launcher) dial(ctx context.Context, pid int) (net.Conn, error) {
 	if !l.owns(pid) { // the PID was reused
 		return nil, fs.ErrNotExist
 	}
-	for _, path := range sockets() {
+	for _, path := range sockets {
 		conn, err := dialIn(ctx, root, path)
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ECONNREFUSED) {
 			continue

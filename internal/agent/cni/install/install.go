@@ -5,6 +5,7 @@ package install
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,24 +45,13 @@ type Options struct {
 
 func (o Options) withDefaults() (Options, error) {
 	def := netconf.Defaults()
+	o.ConfDir, o.ConfName = cmp.Or(o.ConfDir, "/etc/cni/net.d"), cmp.Or(o.ConfName, "00-weft.conflist")
+	o.BinDir, o.StateDir = cmp.Or(o.BinDir, def.BinDir), cmp.Or(o.StateDir, def.StateDir)
 	var errs []error
-	for _, p := range []struct {
-		key, def string
-		value    *string
-	}{
-		{"confDir", "/etc/cni/net.d", &o.ConfDir},
-		{"binDir", def.BinDir, &o.BinDir},
-		{"stateDir", def.StateDir, &o.StateDir},
-	} {
-		if *p.value == "" {
-			*p.value = p.def
+	for _, p := range []struct{ key, dir string }{{"confDir", o.ConfDir}, {"binDir", o.BinDir}, {"stateDir", o.StateDir}} {
+		if !filepath.IsAbs(p.dir) {
+			errs = append(errs, fmt.Errorf("%s: %q is not absolute", p.key, p.dir))
 		}
-		if !filepath.IsAbs(*p.value) {
-			errs = append(errs, fmt.Errorf("%s: %q is not absolute", p.key, *p.value))
-		}
-	}
-	if o.ConfName == "" {
-		o.ConfName = "00-weft.conflist"
 	}
 	if o.ConfName != path.Base(o.ConfName) {
 		errs = append(errs, fmt.Errorf("confName: %q must be a file name without a directory", o.ConfName))

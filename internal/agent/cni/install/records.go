@@ -29,14 +29,14 @@ type Attached struct {
 
 // String returns the pod's name, if known, and the record's key.
 func (a Attached) String() string {
-	args := a.Sandbox.ArgPairs()
+	pod := a.Sandbox.Pod()
 	switch {
 	case a.Err != nil:
 		return fmt.Sprintf("%s (%v)", a.Key, a.Err)
-	case args["K8S_POD_NAME"] == "":
+	case pod.Name == "":
 		return string(a.Key)
 	}
-	return fmt.Sprintf("%s/%s (%s)", args["K8S_POD_NAMESPACE"], args["K8S_POD_NAME"], a.Key)
+	return fmt.Sprintf("%s/%s (%s)", pod.Namespace, pod.Name, a.Key)
 }
 
 // InUseError reports the pods and claims that prevent Weft's removal.

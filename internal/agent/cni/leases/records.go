@@ -10,7 +10,6 @@ package leases
 import (
 	"cmp"
 	"net/netip"
-	"path/filepath"
 	"strings"
 
 	"github.com/weftnet/weft/internal/cni/record"
@@ -40,14 +39,12 @@ type Records struct {
 
 func (r Records) boot() string { return cmp.Or(journal.SharedBootID(r.SocketDir), r.Boot) }
 
-func (r Records) dir() string { return filepath.Join(r.StateDir, statedir.Attachments) }
-
 // Journal implements lease.Config.Journal.
 func (r Records) Journal() (string, error) { return journal.ID(r.StateDir) }
 
 // Check implements lease.Config.Check.
 func (r Records) Check(h lease.Holder, addr netip.Addr) (ipam.TokenState, error) {
-	store, err := journal.Open(r.dir(), record.Kind)
+	store, err := record.Open(r.StateDir)
 	if err != nil {
 		return ipam.TokenLive, err
 	}
@@ -94,7 +91,7 @@ func (r Records) read(store *journal.Store, key journal.Key) *record.Sandbox {
 
 // InUse implements lease.Config.InUse. It skips unreadable records, which recordwatch reports.
 func (r Records) InUse() ([]lease.Use, error) {
-	store, err := journal.Open(r.dir(), record.Kind)
+	store, err := record.Open(r.StateDir)
 	if err != nil {
 		return nil, err
 	}

@@ -21,14 +21,14 @@ const saveInterval = time.Second
 // PodEntries lists the network-status entries that Weft owns on a pod. If a record is deleted while
 // the agent is down, nothing else distinguishes its entries from another writer's.
 type PodEntries struct {
-	Pod     planner.PodRef
-	Entries []Entry
+	planner.PodRef
+	Entries []Entry `json:"entries"`
 }
 
 // Entry is a network-status entry and the container ID of the last sandbox that had it.
 type Entry struct {
 	report.Name
-	Container string
+	Container string `json:"containerID"`
 }
 
 // Checkpoint carries entry ownership across agent restarts. If it is lost, stale entries are treated
@@ -73,9 +73,9 @@ func (r *Reconciler) runCheckpoint(ctx context.Context) {
 // restore merges checkpointed entries into the state. Newer information wins.
 func (r *Reconciler) restore(m PodEntries) {
 	r.mu.Lock()
-	st := r.stateOf(m.Pod.UID)
+	st := r.stateOf(m.UID)
 	if st.entries == nil {
-		st.entries, st.pod = map[report.Name]string{}, m.Pod
+		st.entries, st.pod = map[report.Name]string{}, m.PodRef
 	}
 	for _, h := range m.Entries {
 		if _, known := st.entries[h.Name]; !known {
@@ -83,7 +83,7 @@ func (r *Reconciler) restore(m PodEntries) {
 		}
 	}
 	r.mu.Unlock()
-	r.Changed(m.Pod.UID)
+	r.Changed(m.UID)
 }
 
 // snapshot returns the entries to checkpoint, sorted.
@@ -96,7 +96,7 @@ func (r *Reconciler) snapshot() []PodEntries {
 		if len(st.entries) == 0 {
 			continue
 		}
-		m := PodEntries{Pod: st.pod}
+		m := PodEntries{PodRef: st.pod}
 		for name, container := range st.entries {
 			m.Entries = append(m.Entries, Entry{name, container})
 		}

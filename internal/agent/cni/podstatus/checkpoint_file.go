@@ -11,9 +11,8 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 
-	"github.com/weftnet/weft/internal/cni/planner"
-	"github.com/weftnet/weft/internal/cni/planner/report"
 	"github.com/weftnet/weft/internal/host/atomicfile"
 	"github.com/weftnet/weft/internal/host/regular"
 	"github.com/weftnet/weft/internal/host/statedir"
@@ -37,21 +36,8 @@ type checkpointFile struct {
 // checkpointJSON is the file format.
 type checkpointJSON struct {
 	// StateDir guards against a checkpoint that was made for another set of records.
-	StateDir string          `json:"stateDir"`
-	Pods     []checkpointPod `json:"pods"`
-}
-
-type checkpointPod struct {
-	Namespace string            `json:"namespace"`
-	Name      string            `json:"name"`
-	UID       string            `json:"uid"`
-	Entries   []checkpointEntry `json:"entries"`
-}
-
-type checkpointEntry struct {
-	Network   string `json:"network"`
-	Interface string `json:"interface,omitempty"`
-	Container string `json:"containerID"`
+	StateDir string       `json:"stateDir"`
+	Pods     []PodEntries `json:"pods"`
 }
 
 // FileCheckpoint returns a Checkpoint that is stored in socketDir and loaded once all channels in
@@ -81,32 +67,14 @@ func (f *checkpointFile) load() []PodEntries {
 	if _, err := os.Stat(filepath.Join(f.stateDir, statedir.Attachments)); err != nil || file.StateDir != f.stateDir {
 		return nil
 	}
-	var all []PodEntries
-	for _, p := range file.Pods {
-		one := PodEntries{Pod: planner.PodRef{Namespace: p.Namespace, Name: p.Name, UID: p.UID}}
-		for _, e := range p.Entries {
-			one.Entries = append(one.Entries, Entry{Name: report.Name{Network: e.Network, Interface: e.Interface}, Container: e.Container})
-		}
-		if p.UID != "" {
-			all = append(all, one)
-		}
-	}
-	return all
+	return slices.DeleteFunc(file.Pods, func(p PodEntries) bool { return p.UID == "" })
 }
 
 func (f *checkpointFile) path() string { return filepath.Join(f.socketDir, checkpointName) }
 
 // save writes the checkpoint if it changed or its file was removed.
 func (f *checkpointFile) save(all []PodEntries) {
-	file := checkpointJSON{StateDir: f.stateDir, Pods: make([]checkpointPod, 0, len(all))}
-	for _, one := range all {
-		p := checkpointPod{Namespace: one.Pod.Namespace, Name: one.Pod.Name, UID: one.Pod.UID}
-		for _, h := range one.Entries {
-			p.Entries = append(p.Entries, checkpointEntry{h.Network, h.Interface, h.Container})
-		}
-		file.Pods = append(file.Pods, p)
-	}
-	b, err := json.Marshal(file)
+	b, err := json.Marshal(checkpointJSON{StateDir: f.stateDir, Pods: append([]PodEntries{}, all...)})
 	if _, gone := os.Lstat(f.path()); err == nil && gone == nil && bytes.Equal(b, f.last) {
 		return
 	}

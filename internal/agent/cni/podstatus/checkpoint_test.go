@@ -81,7 +81,7 @@ func TestChangesWhileAgentDown(t *testing.T) {
 // The checkpoint is restored during a reconcile that would otherwise find nothing to do.
 func TestRestoreDuringReconcile(t *testing.T) {
 	old := sandbox("c1", "a", "uid-a", "10.0.0.2/24", "default/netb")
-	known := PodEntries{Pod: planner.PodRef{Namespace: "default", Name: "a", UID: "uid-a"}}
+	known := PodEntries{PodRef: planner.PodRef{Namespace: "default", Name: "a", UID: "uid-a"}}
 	for _, name := range namesOf(old) {
 		known.Entries = append(known.Entries, Entry{name, "c1"})
 	}

@@ -88,10 +88,7 @@ type Unreadable struct {
 }
 
 // New returns an Observer for stateDir, which need not exist. It reads nothing before Run.
-func New(stateDir string, log *slog.Logger) (*Observer, error) {
-	if !filepath.IsAbs(stateDir) {
-		return nil, fmt.Errorf("observe records: stateDir %q: is not an absolute path", stateDir)
-	}
+func New(stateDir string, log *slog.Logger) *Observer {
 	stateDir = filepath.Clean(stateDir)
 	return &Observer{
 		stateDir: stateDir,
@@ -104,7 +101,7 @@ func New(stateDir string, log *slog.Logger) (*Observer, error) {
 		flush:    make(chan chan struct{}),
 		views:    map[journal.Key]fileView{},
 		pods:     map[string][]*Sandbox{},
-	}, nil
+	}
 }
 
 // Notify registers f to be called when a pod's record is added, changed or removed. f must not block.

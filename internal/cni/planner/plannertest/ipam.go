@@ -16,7 +16,6 @@ import (
 	"github.com/weftnet/weft/internal/cni/protocol"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/host/journal"
-	"github.com/weftnet/weft/internal/host/statedir"
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/ipam/lease"
 )
@@ -29,7 +28,7 @@ func (a *Agent) EnableIPAM(t testing.TB, stateDir, weftCNI string) (binDir strin
 	if err := os.Symlink(weftCNI, filepath.Join(binDir, ipam.Type)); err != nil {
 		t.Fatal(err)
 	}
-	records, err := journal.Open(filepath.Join(stateDir, statedir.Attachments), record.Kind)
+	records, err := record.Open(stateDir)
 	if err != nil {
 		t.Fatal(err)
 	}

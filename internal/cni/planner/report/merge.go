@@ -25,7 +25,10 @@ type Status struct {
 }
 
 // Name identifies a network-status entry.
-type Name struct{ Network, Interface string }
+type Name struct {
+	Network   string `json:"network"`
+	Interface string `json:"interface,omitempty"`
+}
 
 // NamesOf returns the names under which the attachments may appear: the planned ones and those in
 // their results.

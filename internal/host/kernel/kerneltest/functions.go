@@ -72,10 +72,7 @@ func (h *Host) Bind(addr kernel.PCIAddr, driver string) error {
 			h.probe(f)
 		}
 	})
-	if err != nil {
-		return fmt.Errorf("bind %s to %s: %w", addr, driver, err)
-	}
-	return nil
+	return wrap(fmt.Sprintf("bind %s to %s", addr, driver), err)
 }
 
 // Unbind removes a function's driver and link, and a PF's VFs.
@@ -160,10 +157,7 @@ func (h *Host) SetNumVFs(pf kernel.PCIAddr, n int) error {
 	defer h.notify()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if err := h.setNumVFs(pf, n); err != nil {
-		return fmt.Errorf("set number of VFs of %s to %d: %w", pf, n, err)
-	}
-	return nil
+	return wrap(fmt.Sprintf("set number of VFs of %s to %d", pf, n), h.setNumVFs(pf, n))
 }
 
 func (h *Host) setNumVFs(addr kernel.PCIAddr, n int) error {
