@@ -173,7 +173,7 @@ func startAgent(t *testing.T, ts *testscript.TestScript, text string) string {
 	path := filepath.Join(t.TempDir(), "debug.sock") // the script's own directory is too deep for a socket
 	server := debug.New(path, &v, slog.New(slog.DiscardHandler))
 	if v.Lately != nil {
-		server.Top = &v.Top
+		server.Top = v.Top
 	}
 	if v.Tables != nil {
 		server.ServeTables(func(w io.Writer) error {

@@ -3,7 +3,6 @@
 
 package debug
 
-
 import (
 	"context"
 	"encoding/json"
@@ -45,7 +44,7 @@ func aVM(namespace, name string) snapshot.VM {
 // The client receives the filtered VMIs and the unmodified bundle.
 func TestVMIs(t *testing.T) {
 	all := vmList{aVM("default", "web"), aVM("default", "db"), aVM("other", "web")}
-	client, _, _ := serve(t, &view{node: Node{Name: "n1"}}, func(s *Server) { s.VMIs = all) }
+	client, _, _ := serve(t, &view{node: Node{Name: "n1"}}, func(s *Server) { s.VMIs = all })
 	head := Head{Version: 1, Node: "n1", Now: now}
 	for _, c := range []struct {
 		namespace, name string

@@ -137,16 +137,17 @@ type AllocatedDevice struct {
 // deviceKey identifies a device within the cluster.
 func deviceKey(driver, pool, name string) string { return driver + "\x00" + pool + "\x00" + name }
 
-// Devices lists the network driver's published devices. The driver's name is configurable, so it
+// ListDevices lists the network driver's published devices. The driver's name is configurable, so it
 // recognises them by their pool and deviceManager attributes.
-func Devices(ctx context.Context, api lister) (*DeviceList, error) {
+func ListDevices(ctx context.Context, finder rest.Finder, req Request) (output.Result, error) {
+	api := Request{Labels: req.Labels, Fields: req.Fields}.Select(finder, rest.ResourceSlices()) // the selectors apply to the slices
 	slicesOf, err := api.List(ctx, rest.ResourceSlices(), "")
 	if err != nil {
-		return nil, err
+		return output.Result{}, err
 	}
 	claims, err := api.List(ctx, rest.ResourceClaims(), "")
 	if err != nil {
-		return nil, err
+		return output.Result{}, err
 	}
 	taken := map[string]string{}
 	for _, o := range claims {
@@ -181,7 +182,8 @@ func Devices(ctx context.Context, api lister) (*DeviceList, error) {
 	slices.SortFunc(list.Devices, func(a, b OfferedDevice) int {
 		return cmp.Or(cmp.Compare(a.Node, b.Node), cmp.Compare(a.Pool, b.Pool), cmp.Compare(a.Name, b.Name))
 	})
-	return list, nil
+	names := Keep(req, &list.Devices, func(item OfferedDevice) string { return item.Name })
+	return output.Result{Value: list, Table: list.WriteTable, Names: names, Notes: list.Unseen}, nil
 }
 
 func attribute(d devices.Device, name string) string {
@@ -214,12 +216,13 @@ type preparedDevice struct {
 	NetworkData          *struct{ InterfaceName string }
 }
 
-// Claims lists the claims with a device from a NODE/POOL pool that either has the default driver name
+// ListClaims lists the claims with a device from a NODE/POOL pool that either has the default driver name
 // or reports network data.
-func Claims(ctx context.Context, api lister, namespace string) (*ClaimList, error) {
-	objects, err := api.List(ctx, rest.ResourceClaims(), namespace)
+func ListClaims(ctx context.Context, finder rest.Finder, req Request) (output.Result, error) {
+	api := req.Select(finder, rest.ResourceClaims())
+	objects, err := api.List(ctx, rest.ResourceClaims(), req.Namespace)
 	if err != nil {
-		return nil, err
+		return output.Result{}, err
 	}
 	list := &ClaimList{Claims: []AllocatedClaim{}, Unseen: []string{"whether the devices are in their pods (run this command on the node)"}}
 	for _, o := range objects {
@@ -242,7 +245,8 @@ func Claims(ctx context.Context, api lister, namespace string) (*ClaimList, erro
 			list.Claims = append(list.Claims, a)
 		}
 	}
-	return list, nil
+	names := Keep(req, &list.Claims, func(item AllocatedClaim) string { return item.Name })
+	return output.Result{Value: list, Table: list.WriteTable, Names: names, Notes: list.Unseen}, nil
 }
 
 func allocated(r devices.Result, status []preparedDevice) (AllocatedDevice, bool) {
@@ -283,24 +287,4 @@ func (l *ClaimList) WriteTable(w io.Writer) error {
 		}
 	}
 	return output.Table(w, rows)
-}
-
-// ListDevices lists published devices. Selectors apply to their ResourceSlices.
-func ListDevices(ctx context.Context, api rest.Finder, r Request) (output.Result, error) {
-	l, err := Devices(ctx, Request{Labels: r.Labels, Fields: r.Fields}.Select(api, rest.ResourceSlices()))
-	if err != nil {
-		return output.Result{}, err
-	}
-	names := Keep(r, &l.Devices, func(item OfferedDevice) string { return item.Name })
-	return output.Result{Value: l, Table: l.WriteTable, Names: names, Notes: l.Unseen}, nil
-}
-
-// ListClaims lists ResourceClaims from the API server.
-func ListClaims(ctx context.Context, api rest.Finder, r Request) (output.Result, error) {
-	l, err := Claims(ctx, r.Select(api, rest.ResourceClaims()), r.Namespace)
-	if err != nil {
-		return output.Result{}, err
-	}
-	names := Keep(r, &l.Claims, func(item AllocatedClaim) string { return item.Name })
-	return output.Result{Value: l, Table: l.WriteTable, Names: names, Notes: l.Unseen}, nil
 }

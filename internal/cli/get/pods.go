@@ -56,9 +56,7 @@ func requestedNetworks(pod rest.Meta) ([]NetworkRequest, error) {
 			return fmt.Errorf("annotation %s%s", annotation, output.FirstError(err))
 		}
 		for _, e := range elements {
-			if e.Namespace == "" {
-				e.Namespace = namespace
-			}
+			e.Namespace = cmp.Or(e.Namespace, namespace)
 			all = append(all, NetworkRequest{Network: e.Namespace + "/" + e.Name, Interface: e.Interface, Default: annotation == plan.DefaultNetworkAnnotation})
 		}
 		return nil

@@ -14,13 +14,8 @@ import (
 	"github.com/weftnet/weft/internal/cli/output"
 )
 
-// tables is implemented by *debug.Client.
-type tables interface {
-	StateDB(ctx context.Context) (*debug.StateDBAnswer, error)
-}
-
 // StateDB writes the network driver's tables as a JSON object that maps names to rows.
-func StateDB(ctx context.Context, a tables, w io.Writer) error {
+func StateDB(ctx context.Context, a *debug.Client, w io.Writer) error {
 	answer, err := a.StateDB(ctx)
 	if err != nil {
 		return err

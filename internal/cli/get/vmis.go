@@ -37,13 +37,8 @@ type VMIList struct {
 	Unseen []string  `json:"unseen"`
 }
 
-// vmiAgent is the part of *debug.Client that AgentVMIs uses.
-type vmiAgent interface {
-	VMIs(ctx context.Context, namespace, name string) (*debug.VMIsAnswer, error)
-}
-
 // AgentVMIs lists the VMIs on an agent's node. An empty namespace or name matches all.
-func AgentVMIs(ctx context.Context, a vmiAgent, namespace, name string) (*VMIList, error) {
+func AgentVMIs(ctx context.Context, a *debug.Client, namespace, name string) (*VMIList, error) {
 	answer, err := a.VMIs(ctx, namespace, name)
 	if err != nil {
 		return nil, err

@@ -22,25 +22,11 @@ type agent interface {
 	Top(ctx context.Context) (*debug.TopAnswer, error)
 }
 
-// Fetch returns the agent's current activity.
-func Fetch(ctx context.Context, a agent) (*State, error) {
-	answer, err := a.Top(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return &State{*answer}, nil
-}
-
-// State is one sample of an agent's activity.
-type State struct {
-	debug.TopAnswer
-}
-
 // A Frame holds the data for one screen.
 type Frame struct {
-	Now *State // nil until the agent first responds
+	Now *debug.TopAnswer // nil until the agent first responds
 	// Before is the previous sample, if any, for computing rates.
-	Before *State
+	Before *debug.TopAnswer
 	// Err is set if the last request failed, in which case Now is stale.
 	Err error
 	// Width and Height limit the output; 0 means no limit.
@@ -48,8 +34,8 @@ type Frame struct {
 	Colour        bool
 }
 
-// WriteTable prints the state without truncation.
-func (s *State) WriteTable(w io.Writer) error {
+// Write prints one sample without truncation.
+func Write(w io.Writer, s *debug.TopAnswer) error {
 	p := output.Page{W: w}
 	for _, line := range (Frame{Now: s}).Lines() {
 		p.Line("%s", line)
@@ -363,7 +349,7 @@ func Renderer(a agent, limit time.Duration, colour bool) func(ctx context.Contex
 	return func(ctx context.Context, width, height int) ([]string, error) {
 		ctx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
-		s, err := Fetch(ctx, a)
+		s, err := a.Top(ctx)
 		switch {
 		case errors.Is(err, fs.ErrPermission):
 			return nil, err

@@ -267,15 +267,11 @@ func (p *planner) decodeNAD(r *resolved, nad NAD) {
 func (p *planner) applyDefaults(r *resolved, name, object, prefix string) {
 	n := &r.network
 	p.explainConf(r, name, object, prefix)
-	if n.Name == "" {
-		n.Name = name
-	}
+	n.Name = cmp.Or(n.Name, name)
 	if n.Name == "" {
 		p.errs = append(p.errs, cnierr.New(cnierr.Config, object, prefix+"name", "is missing, expected a network name"))
 	}
-	if n.CNIVersion == "" {
-		n.CNIVersion = defaultVersion
-	}
+	n.CNIVersion = cmp.Or(n.CNIVersion, defaultVersion)
 	p.resolveIPAM(r, object, prefix)
 	if n.PluginsIgnored {
 		p.warnings = append(p.warnings, cnierr.Warning{

@@ -4,6 +4,7 @@
 package plugin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -115,9 +116,7 @@ func (h *handler) importMultus(ctx context.Context, rec *journal.Record) error {
 	}
 	body := record.Body{ConfName: h.conf.Name, Scratch: h.conf.CNIDir}
 	for _, a := range found {
-		if a.Args == "" {
-			a.Args = sb.Args
-		}
+		a.Args = cmp.Or(a.Args, sb.Args)
 		if _, err := results.Parse(a.Result, a.Conf.CNIVersion); err != nil {
 			a.Result = nil // a plugin would reject the DEL with an invalid prevResult
 		}

@@ -9,6 +9,7 @@
 package results
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -192,9 +193,7 @@ func (r *Result) Bytes() ([]byte, error) { return r.Encode(r.Version) }
 
 // Encode encodes the result in the given version; "" means Oldest.
 func (r *Result) Encode(version string) ([]byte, error) {
-	if version == "" {
-		version = Oldest
-	}
+	version = cmp.Or(version, Oldest)
 	if version == r.Version && r.raw != nil {
 		return r.raw, nil
 	}
@@ -221,8 +220,6 @@ func isLegacy(version string) bool { return version == Oldest || version == "0.2
 
 // Empty returns an empty result, the prevResult of an auxiliary chain.
 func Empty(version string) []byte {
-	if version == "" {
-		version = Oldest
-	}
+	version = cmp.Or(version, Oldest)
 	return fmt.Appendf(nil, `{"cniVersion":%s}`, netconf.String(version))
 }

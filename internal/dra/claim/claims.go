@@ -4,6 +4,7 @@
 package claim
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -135,9 +136,7 @@ func New(cfg Config) (*Claims, error) {
 	if cfg.Observe == nil {
 		cfg.Observe = func(Outcome) {}
 	}
-	if cfg.Boot == "" {
-		cfg.Boot = journal.BootID()
-	}
+	cfg.Boot = cmp.Or(cfg.Boot, journal.BootID())
 	records, err := openRecords(cfg.StateDir)
 	if err != nil {
 		return nil, fmt.Errorf("open claim records: %w", err)

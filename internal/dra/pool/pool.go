@@ -12,7 +12,6 @@ package pool
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -22,26 +21,14 @@ import (
 )
 
 // Reason explains why a device is withheld.
-type Reason int
+type Reason string
 
 // Reasons.
 const (
-	Ambiguous Reason = iota + 1 // the claims that hold it name different pools
-	Unnamed                     // an allocation names no pool
-	Gone                        // its pool was removed
+	Ambiguous Reason = "the claims that hold it name different pools"
+	Unnamed   Reason = "a claim holds it, but the claim's device pool is unknown"
+	Gone      Reason = "a claim still holds it, but its pool has been removed or has no filter"
 )
-
-func (r Reason) String() string {
-	switch r {
-	case Ambiguous:
-		return "the claims that hold it name different pools"
-	case Unnamed:
-		return "a claim holds it, but the claim's device pool is unknown"
-	case Gone:
-		return "a claim still holds it, but its pool has been removed or has no filter"
-	}
-	return fmt.Sprintf("reason %d", int(r))
-}
 
 // Withheld is a prepared device that is in no pool.
 type Withheld struct {

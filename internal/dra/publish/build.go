@@ -202,7 +202,7 @@ func assignmentProblems(a pool.Assignment) []Problem {
 		p := Problem{Kind: Ambiguous, Device: w.Device, Reason: fmt.Sprintf("%s: %q", w.Reason, w.Pools)}
 		if w.Reason == pool.Gone {
 			p.Kind, p.Pool = PoolGone, w.Pools[0]
-			p.Reason = w.Reason.String()
+			p.Reason = string(w.Reason)
 		}
 		problems = append(problems, p)
 	}

@@ -237,9 +237,7 @@ func status(res *http.Response, body []byte) *Status {
 	if json.Unmarshal(body, &parsed) == nil && parsed.Kind == "Status" {
 		s.Reason, s.Message = parsed.Reason, parsed.Message
 		s.RetryAfter = time.Duration(parsed.Details.RetryAfterSeconds) * time.Second
-		if s.Reason == "" {
-			s.Reason = "Unknown"
-		}
+		s.Reason = cmp.Or(s.Reason, "Unknown")
 	} else {
 		s.Message = strings.TrimSpace(string(body[:min(len(body), maxMessage)]))
 	}

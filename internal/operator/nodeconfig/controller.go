@@ -4,6 +4,7 @@
 package nodeconfig
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -42,15 +43,7 @@ type Controller struct {
 
 // New returns a Controller without contacting the server.
 func New(cfg Config) *Controller {
-	if cfg.Workers == 0 {
-		cfg.Workers = 8
-	}
-	if cfg.Refresh == 0 {
-		cfg.Refresh = 5 * time.Minute
-	}
-	if cfg.PollInterval == 0 {
-		cfg.PollInterval = 30 * time.Second
-	}
+	cfg.Workers, cfg.Refresh, cfg.PollInterval = cmp.Or(cfg.Workers, 8), cmp.Or(cfg.Refresh, 5*time.Minute), cmp.Or(cfg.PollInterval, 30*time.Second)
 	c := &Controller{cfg: cfg, client: cfg.Cache.Live}
 	c.setSyncError(errors.New("waiting for the first response from the API server"))
 	return c

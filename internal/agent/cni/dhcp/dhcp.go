@@ -88,26 +88,22 @@ type lease struct {
 
 // leases reads the records of this boot. An unreadable record affects only its own pod.
 func (d *Daemon) leases() (all []lease) {
-	dir := filepath.Join(d.StateDir, statedir.Attachments)
-	keys, err := journal.List(dir)
-	var store *journal.Store
-	if err == nil {
-		store, err = journal.Open(dir, record.Kind)
+	if _, err := os.Stat(filepath.Join(d.StateDir, statedir.Attachments)); errors.Is(err, fs.ErrNotExist) {
+		return nil
 	}
+	store, err := record.Open(d.StateDir)
 	if err != nil {
-		if !errors.Is(err, fs.ErrNotExist) {
-			d.Log.Error("cannot read the records, so the DHCP leases of running pods are not renewed", "error", err)
-		}
+		d.Log.Error("cannot read the records, so the DHCP leases of running pods are not renewed", "error", err)
 		return nil
 	}
 	defer store.Close()
 	boot := journal.BootID()
-	for _, key := range keys {
-		st, err := store.Read(key)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			d.Log.Warn("cannot read a record", "error", err)
-		}
-		if s, err := record.Decode(st, boot); err == nil && s.Finished && s.Boot == boot {
+	sandboxes, err := record.All(store, boot)
+	if err != nil {
+		d.Log.Warn("cannot read a record", "error", err)
+	}
+	for _, s := range sandboxes {
+		if s.Finished && s.Boot == boot {
 			all = append(all, leasesOf(s)...)
 		}
 	}

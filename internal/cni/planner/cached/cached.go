@@ -32,26 +32,16 @@ import (
 
 // Cluster is the subset of *informers.Cluster that Source uses.
 type Cluster interface {
-	caches
-	live
-	writer
-}
-
-type caches interface {
 	Synced() <-chan struct{}
 	SyncError() error
 	Pod(namespace, name string) (*informers.Pod, bool)
 	NAD(namespace, name string) (*informers.NAD, bool)
-}
 
-type live interface {
 	LivePod(ctx context.Context, namespace, name string) (*informers.Pod, error)
 	LiveNAD(ctx context.Context, namespace, name string) (*informers.NAD, bool, error)
 	ResourceClaim(ctx context.Context, namespace, name string) ([]byte, error)
 	ResourceSlices(ctx context.Context, driver, node string) ([]json.RawMessage, error)
-}
 
-type writer interface {
 	Annotate(ctx context.Context, pod informers.Ref, annotation string, value func(old string) string) error
 	Event(pod informers.Ref, typ, reason, message string, detail cause.Detail)
 }

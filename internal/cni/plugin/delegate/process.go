@@ -5,6 +5,7 @@ package delegate
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -165,9 +166,7 @@ func parseError(stdout []byte) (e Error, ok bool) {
 	if e.Code == 0 && object.Msg == "" {
 		return e, false
 	}
-	if e.Code == 0 {
-		e.Code = uint(cnierr.Delegate)
-	}
+	e.Code = cmp.Or(e.Code, uint(cnierr.Delegate))
 	e.Msg, e.Details = errtext.Truncate(object.Msg, maxText, "…"), errtext.Truncate(object.Details, maxText, "…")
 	return e, true
 }

@@ -83,12 +83,7 @@ type Plugin struct {
 
 // New returns a Plugin that does nothing until Run.
 func New(cfg Config) *Plugin {
-	if cfg.Pause == 0 {
-		cfg.Pause = pause
-	}
-	if cfg.Backoff == 0 {
-		cfg.Backoff = firstBackoff
-	}
+	cfg.Pause, cfg.Backoff = cmp.Or(cfg.Pause, pause), cmp.Or(cfg.Backoff, firstBackoff)
 	if cfg.OnMissingDevice == nil {
 		cfg.OnMissingDevice = func(string, string, string, error) {}
 	}

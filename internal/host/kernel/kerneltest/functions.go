@@ -72,7 +72,10 @@ func (h *Host) Bind(addr kernel.PCIAddr, driver string) error {
 			h.probe(f)
 		}
 	})
-	return wrap(fmt.Sprintf("bind %s to %s", addr, driver), err)
+	if err != nil {
+		return fmt.Errorf("bind %s to %s: %w", addr, driver, err)
+	}
+	return nil
 }
 
 // Unbind removes a function's driver and link, and a PF's VFs.
@@ -157,7 +160,10 @@ func (h *Host) SetNumVFs(pf kernel.PCIAddr, n int) error {
 	defer h.notify()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return wrap(fmt.Sprintf("set number of VFs of %s to %d", pf, n), h.setNumVFs(pf, n))
+	if err := h.setNumVFs(pf, n); err != nil {
+		return fmt.Errorf("set number of VFs of %s to %d: %w", pf, n, err)
+	}
+	return nil
 }
 
 func (h *Host) setNumVFs(addr kernel.PCIAddr, n int) error {

@@ -39,29 +39,15 @@ func Owner(o metav1.Object) string { return o.GetAnnotations()[Cluster] }
 func labelled(o metav1.Object) bool { return o.GetLabels()[ManagedBy] == Manager }
 
 // Do is the action of a Step. The zero value is invalid.
-type Do int
+type Do string
 
 // Actions.
 const (
-	Nothing Do = iota + 1
-	Apply      // create or update
-	Restore    // put back the adopted spec
-	Delete
+	Nothing Do = "nothing"
+	Apply   Do = "apply"   // create or update
+	Restore Do = "restore" // put back the adopted spec
+	Delete  Do = "delete"
 )
-
-func (d Do) String() string {
-	switch d {
-	case Nothing:
-		return "nothing"
-	case Apply:
-		return "apply"
-	case Restore:
-		return "restore"
-	case Delete:
-		return "delete"
-	}
-	return fmt.Sprintf("step %d", int(d))
-}
 
 // Step is the planned action for one node config.
 type Step struct {

@@ -23,37 +23,21 @@ type Config struct {
 }
 
 // State is the state of a node or config. The zero value is invalid.
-type State int
+type State string
 
 // The states.
 const (
 	// Unselected is a node that no config governs or freezes.
-	Unselected State = iota + 1
+	Unselected State = "unselected"
 	// Governed is a node that receives a config's spec, or a config that is in effect.
-	Governed
+	Governed State = "governed"
 	// Frozen is a node whose cluster config is conflicting or invalid.
-	Frozen
+	Frozen State = "frozen"
 	// Conflicting is a config that selects a node governed by an earlier one.
-	Conflicting
+	Conflicting State = "conflicting"
 	// Wrong is a config with an invalid selector or spec. Its name is a metric label.
-	Wrong
+	Wrong State = "wrong"
 )
-
-func (s State) String() string {
-	switch s {
-	case Unselected:
-		return "unselected"
-	case Governed:
-		return "governed"
-	case Frozen:
-		return "frozen"
-	case Conflicting:
-		return "conflicting"
-	case Wrong:
-		return "wrong"
-	}
-	return fmt.Sprintf("state %d", int(s))
-}
 
 // Table holds the current nodes and configs.
 type Table struct {
