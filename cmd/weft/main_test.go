@@ -176,10 +176,10 @@ func startAgent(t *testing.T, ts *testscript.TestScript, text string) string {
 		server.Top = v.Top
 	}
 	if v.Tables != nil {
-		server.ServeTables(func(w io.Writer) error {
+		server.Tables = func(w io.Writer) error {
 			_, err := w.Write(v.Tables)
 			return err
-		})
+		}
 	}
 	if v.Machines.All != nil {
 		server.VMIs = v.Machines

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -78,11 +79,11 @@ func (o *topOptions) run(cmd *cobra.Command, _ []string) error {
 	if o.once {
 		ctx, cancel := context.WithTimeout(cmd.Context(), topTimeout)
 		defer cancel()
-		state, err := top.Fetch(ctx, client)
+		state, err := client.Top(ctx)
 		if err != nil {
 			return err
 		}
-		return write(cmd.OutOrStdout(), o.output, state, state.WriteTable, false)
+		return write(cmd.OutOrStdout(), o.output, state, func(w io.Writer) error { return top.Write(w, state) }, false)
 	}
 	out, ok := cmd.OutOrStdout().(*os.File)
 	if !ok {

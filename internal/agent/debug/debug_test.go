@@ -167,7 +167,7 @@ func TestExplain(t *testing.T) {
 		Warnings:  []cnierr.Warning{{Object: "o", Text: "w"}},
 	}
 	wantWhole := Plan{
-		Decisions: []Decision{{Attachment: -1, Subject: "device", Value: "v", Reason: "r", Object: "o", Field: "f"}},
+		Decisions: []plan.Decision{{Attachment: -1, Subject: "device", Value: "v", Reason: "r", Object: "o", Field: "f"}},
 		Attachments: []Planned{{
 			Network: "default/neta", Interface: "net1", Plugins: []string{"macvlan", "tuning"}, IPAM: []string{"static"},
 			RuntimeConfig: map[string]json.RawMessage{"ips": json.RawMessage(`["10.0.0.2/24"]`)}, Gateways: []string{"10.0.0.1"}, Device: "0000:01",
@@ -175,7 +175,7 @@ func TestExplain(t *testing.T) {
 		Faults: []Fault{}, Warnings: whole.Warnings,
 	}
 	none := func(faults ...Fault) Plan {
-		return Plan{Decisions: []Decision{}, Attachments: []Planned{}, Faults: faults, Warnings: []cnierr.Warning{}}
+		return Plan{Decisions: []plan.Decision{}, Attachments: []Planned{}, Faults: faults, Warnings: []cnierr.Warning{}}
 	}
 	for name, test := range map[string]struct {
 		out  plan.Output
@@ -481,10 +481,10 @@ func TestStateDB(t *testing.T) {
 
 	dump := func(text string, err error) func(*Server) {
 		return func(s *Server) {
-			s.ServeTables(func(w io.Writer) error {
+			s.Tables = func(w io.Writer) error {
 				_, werr := io.WriteString(w, text)
 				return errors.Join(werr, err)
-			})
+			}
 		}
 	}
 	const tables = "{\n  \"networkdriver-dra-devices\": [\n    {\"Name\":\"<a>\"}\n  ]\n}\n"

@@ -4,10 +4,12 @@
 package debug
 
 import (
+	"cmp"
 	"encoding/json"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/errtext"
 	"github.com/weftnet/weft/internal/rule"
 )
 
@@ -47,13 +49,11 @@ func newPlan(out plan.Output, err error) Plan {
 	for _, f := range cnierr.All(err) {
 		p.Faults = append(p.Faults, Fault{Code: uint(f.Code), Object: f.Object, Field: f.Field, Text: cnierr.Bound(f.Text, cnierr.MaxText), Rule: f.Rule})
 	}
-	if err != nil && len(p.Faults) == 0 { // an error without a code is a bug in Weft
-		p.Faults = append(p.Faults, Fault{Code: uint(cnierr.Internal), Text: cnierr.Bound(err.Error(), cnierr.MaxText)})
+	if (err != nil || out.Plan == nil) && len(p.Faults) == 0 { // a bug in Weft
+		text := cmp.Or(errtext.Of(err), "the planner returned neither a plan nor an error")
+		p.Faults = append(p.Faults, Fault{Code: uint(cnierr.Internal), Text: cnierr.Bound(text, cnierr.MaxText)})
 	}
 	if out.Plan == nil {
-		if len(p.Faults) == 0 {
-			p.Faults = append(p.Faults, Fault{Code: uint(cnierr.Internal), Text: "the planner returned neither a plan nor an error"})
-		}
 		return p
 	}
 	for i := range out.Plan.Attachments {

@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"io"
+	"maps"
 	"slices"
 
 	"k8s.io/apimachinery/pkg/types"
@@ -34,7 +35,6 @@ func (d *Driver) podNames() map[string]string {
 func (d *Driver) Devices() []debug.Device {
 	rows, allocations := d.store.Snapshot()
 	byName := map[string]*debug.Device{}
-	var all []*debug.Device
 	add := func(name string, manager device.ManagerType, dev device.Device) *debug.Device {
 		entry := byName[name]
 		if entry == nil {
@@ -44,7 +44,6 @@ func (d *Driver) Devices() []debug.Device {
 			}
 			entry = &debug.Device{Name: name, Manager: string(manager), Dev: raw}
 			byName[name] = entry
-			all = append(all, entry)
 		}
 		return entry
 	}
@@ -59,11 +58,10 @@ func (d *Driver) Devices() []debug.Device {
 			Pod: pods[string(a.PodUID)], PodUID: string(a.PodUID),
 		})
 	}
-	out := make([]debug.Device, len(all))
-	for i, entry := range all {
-		out[i] = *entry
+	var out []debug.Device
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		out = append(out, *byName[name])
 	}
-	slices.SortFunc(out, func(a, b debug.Device) int { return cmp.Compare(a.Name, b.Name) })
 	return out
 }
 

@@ -39,19 +39,19 @@ func TestCalls(t *testing.T) {
 	}
 	c.forward(30*time.Second + 1) // the DEL is older than a minute now
 	want := []debug.Calls{
-		{Name: "ADD", Total: 100, TotalFailed: 10, Span: Window, Count: 100, Failed: 10, P50: 50 * time.Millisecond, P99: 99 * time.Millisecond, Max: 100 * time.Millisecond},
-		{Name: "DEL", Total: 1, TotalFailed: 1, Span: Window},
+		{Name: "ADD", Total: 100, TotalFailed: 10, Seconds: 60, Count: 100, Failed: 10, P50: 0.05, P99: 0.099, Max: 0.1},
+		{Name: "DEL", Total: 1, TotalFailed: 1, Seconds: 60},
 	}
 	if diff := cmp.Diff(want, r.Calls()); diff != "" {
 		t.Error(diff)
 	}
 	r.Call("DEL", time.Second, false)
-	if got := r.Calls()[1]; got.Count != 1 || got.P50 != time.Second || got.P99 != time.Second || got.Total != 2 {
+	if got := r.Calls()[1]; got.Count != 1 || got.P50 != 1 || got.P99 != 1 || got.Total != 2 {
 		t.Errorf("a single call: %+v", got)
 	}
 }
 
-// When the samples overflow, Span shrinks to the period that they cover.
+// When the samples overflow, Seconds shrinks to the period that they cover.
 func TestCallsWithoutEnd(t *testing.T) {
 	c := &clock{start}
 	r := NewRecent(c.now)
@@ -60,7 +60,7 @@ func TestCallsWithoutEnd(t *testing.T) {
 		r.Call("plan", time.Millisecond, false)
 	}
 	got := r.Calls()[0]
-	if got.Total != 3*maxSamples || got.Count != maxSamples || got.Span != (maxSamples-1)*time.Millisecond {
+	if got.Total != 3*maxSamples || got.Count != maxSamples || got.Seconds != ((maxSamples-1)*time.Millisecond).Seconds() {
 		t.Errorf("%+v", got)
 	}
 	for i := range 2 * maxNames {

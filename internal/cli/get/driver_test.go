@@ -32,6 +32,10 @@ func (o objects) List(_ context.Context, res rest.Resource, namespace string) (a
 	return all, nil
 }
 
+func (o objects) Find(ctx context.Context, q rest.Query) ([]rest.Object, error) {
+	return o.List(ctx, q.Resource, q.Namespace)
+}
+
 func driverObjects() objects {
 	return objects{
 		"ResourceSlice": {
@@ -75,11 +79,11 @@ func table(t *testing.T, v interface{ WriteTable(w io.Writer) error }) string {
 // Objects of other drivers are omitted.
 func TestDriverFromAPIServer(t *testing.T) {
 	api := driverObjects()
-	devices, err := Devices(t.Context(), api)
+	devices, err := ListDevices(t.Context(), api, Request{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	claims, err := Claims(t.Context(), api, "web")
+	claims, err := ListClaims(t.Context(), api, Request{Namespace: "web"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,10 +92,10 @@ func TestDriverFromAPIServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	for what, c := range map[string]struct{ got, want string }{
-		"devices": {table(t, devices), `NODE POOL NAME MANAGER CLAIM
+		"devices": {table(t, devices.Value.(*DeviceList)), `NODE POOL NAME MANAGER CLAIM
 n1 fast a sr-iov other/nic
 n1 fast b sr-iov web/nic`},
-		"claims": {table(t, claims), `NAMESPACE NAME PODS NODE POOL DEVICE READY INTERFACE
+		"claims": {table(t, claims.Value.(*ClaimList)), `NAMESPACE NAME PODS NODE POOL DEVICE READY INTERFACE
 web nic p n1 fast b yes sriov0`},
 	} {
 		if d := cmp.Diff(c.want, c.got); d != "" {

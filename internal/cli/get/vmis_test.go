@@ -18,18 +18,11 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"go.uber.org/goleak"
 
-	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/vm/libvirttest"
 	"github.com/weftnet/weft/internal/vm/snapshot"
 	"github.com/weftnet/weft/internal/vm/source"
 	"github.com/weftnet/weft/vmistatus"
 )
-
-type oneVM struct{ m snapshot.VM }
-
-func (o oneVM) VMIs(context.Context, string, string) (*debug.VMIsAnswer, error) {
-	return &debug.VMIsAnswer{VMIs: []snapshot.VM{o.m}, LeftOut: 2}, nil
-}
 
 // Problems appear in the wide table and in explain, and make the VM not OK.
 func TestVMIRemarks(t *testing.T) {
@@ -41,10 +34,7 @@ func TestVMIRemarks(t *testing.T) {
 		}},
 		Differs: []string{"default: the status lacks it"},
 	}
-	list, err := AgentVMIs(t.Context(), oneVM{m}, "ns", "web")
-	if err != nil {
-		t.Fatal(err)
-	}
+	list := &VMIList{VMIs: []snapshot.VM{m}, Unseen: Truncated(2, "VMI")}
 	var narrow, wide, explained strings.Builder
 	e, err := list.Explain("ns/web")
 	if err != nil {

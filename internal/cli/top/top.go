@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 	"strings"
 	"time"
 
@@ -199,10 +200,8 @@ func barLength(n int) int { return min(max(n, 0), 64) }
 
 // doctorHint points to weft doctor if any record is damaged.
 func doctorHint(records []debug.Count) string {
-	for _, c := range records {
-		if c.Name == "quarantined" || c.Name == "corrupt" {
-			return "  (see weft doctor)"
-		}
+	if slices.ContainsFunc(records, func(c debug.Count) bool { return c.Name == "quarantined" || c.Name == "corrupt" }) {
+		return "  (see weft doctor)"
 	}
 	return ""
 }

@@ -24,9 +24,9 @@ import (
 var updateTop = flag.Bool("update", false, "write the pictures of top")
 
 // busyNode returns a sample that fills every section.
-func busyNode() *State {
+func busyNode() *debug.TopAnswer {
 	ago := func(d time.Duration) time.Time { return at.Add(-d) }
-	return &State{debug.TopAnswer{
+	return &debug.TopAnswer{
 		Head: debug.Head{Version: 1, Node: "worker-1", Now: at},
 		State: debug.Node{
 			Name: "worker-1", Ready: true, Started: ago(5 * time.Hour), Versions: debug.Versions{Agent: "v0.2.0"},
@@ -58,11 +58,11 @@ func busyNode() *State {
 				{At: ago(time.Minute), First: ago(time.Minute), Count: 1, Part: "upkeep", Text: "orphan is not undone, looked at again: failed"},
 			},
 		},
-	}}
+	}
 }
 
 // before is the same node ten seconds earlier.
-func before(started time.Time) *State {
+func before(started time.Time) *debug.TopAnswer {
 	s := busyNode()
 	s.Now, s.State.Started = at.Add(-10*time.Second), started
 	s.Top.Calls = []debug.Calls{{Name: "ADD", Total: 95}, {Name: "ADD macvlan", Total: 200}}
@@ -147,7 +147,7 @@ func (a *answers) Top(context.Context) (*debug.TopAnswer, error) {
 	if err, ok := next.(error); ok {
 		return nil, err
 	}
-	return &next.(*State).TopAnswer, nil
+	return next.(*debug.TopAnswer), nil
 }
 
 // An outage is shown, and rates use the last two successful samples.

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"syscall"
 
@@ -236,12 +237,9 @@ func (c *change) otherHasDefault(ns *kernel.Netns, i int, family kernel.Family) 
 // hasDefault reports whether the default route that attachment i requested is in place.
 func (c *change) hasDefault(ns *kernel.Netns, i int, family kernel.Family) bool {
 	a := &c.s.Attachments[i]
-	for _, gw := range a.Gateways {
-		if kernel.FamilyOf(gw) == family && ns.VerifyDefaultRoute(a.IfName, gw) == nil {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(a.Gateways, func(gw netip.Addr) bool {
+		return kernel.FamilyOf(gw) == family && ns.VerifyDefaultRoute(a.IfName, gw) == nil
+	})
 }
 
 // fallBack routes through the primary network's gateway if the family has no default route left. That

@@ -155,13 +155,9 @@ func (d *Driver) reconcile(ctx context.Context, all sessions, needed map[string]
 
 // keepRegistered starts sessions for former driver names that claims still use.
 func (d *Driver) keepRegistered(ctx context.Context, all sessions, needed map[string]bool, active string, spec *v2alpha1.CiliumNetworkDriverNodeConfigSpec) {
-	like := spec
-	if like == nil {
-		like = defaults()
-	}
 	for name := range needed {
 		if all[name] == nil && (spec == nil || name != active) {
-			id := identityOf(like)
+			id := identityOf(cmp.Or(spec, defaults()))
 			id.driver = name
 			all[name] = d.start(ctx, id)
 		}

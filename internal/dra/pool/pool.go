@@ -67,7 +67,7 @@ func Assign(devices []device.Device, allocations []device.Allocation, pools []v2
 		}
 		if pin, ok := pins[d.Name()]; ok {
 			var reason Reason
-			if chosen, reason = pinned(pin, out.Pools); reason != 0 {
+			if chosen, reason = pinned(pin, out.Pools); reason != "" {
 				out.Withheld = append(out.Withheld, Withheld{Device: d.Name(), Reason: reason, Pools: pin})
 			}
 		}
@@ -116,7 +116,7 @@ func pinned(pin []string, offered map[string][]device.Device) (string, Reason) {
 	if _, there := offered[pin[0]]; !there {
 		return "", Gone
 	}
-	return pin[0], 0
+	return pin[0], ""
 }
 
 // known returns the discovered and the prepared devices, sorted by name.

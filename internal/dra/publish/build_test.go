@@ -60,7 +60,7 @@ func sizes(r resourceslice.DriverResources) map[string][]int {
 func problemTexts(problems []Problem) []string {
 	var all []string
 	for _, p := range problems {
-		all = append(all, p.Kind.String()+": "+p.String())
+		all = append(all, string(p.Kind)+": "+p.String())
 	}
 	return all
 }

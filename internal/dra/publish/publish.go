@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/dynamic-resource-allocation/resourceslice"
 
 	"github.com/weftnet/weft/internal/dra/device"
@@ -135,7 +136,7 @@ func (p *Publisher) reconcile(ctx context.Context, c Config, l *lastPublished) b
 		out.Published = true
 		if out.Err = p.opts.Publish(ctx, resources); out.Err == nil {
 			*l = lastPublished{done: true, driver: c.Driver, resources: resources, problems: problems}
-			p.opts.Log.InfoContext(ctx, "published devices", "pools", len(resources.Pools), "devices", total(out.Devices))
+			p.opts.Log.InfoContext(ctx, "published devices", "devices_by_pool", out.Devices)
 		} else {
 			l.done = false // the published state is now unknown
 			p.opts.Log.WarnContext(ctx, "cannot publish devices; retrying", "err", out.Err)
@@ -150,12 +151,9 @@ func (p *Publisher) reconcile(ctx context.Context, c Config, l *lastPublished) b
 
 // logProblems logs new problems.
 func (p *Publisher) logProblems(ctx context.Context, before, now []Problem) {
-	known := make(map[Problem]bool, len(before))
-	for _, problem := range before {
-		known[problem] = true
-	}
+	known := sets.New(before...)
 	for _, problem := range now {
-		if known[problem] {
+		if known.Has(problem) {
 			continue
 		}
 		level := slog.LevelInfo
@@ -177,12 +175,4 @@ func count(node string, resources resourceslice.DriverResources) map[string]int 
 		}
 	}
 	return n
-}
-
-func total(n map[string]int) int {
-	sum := 0
-	for _, devices := range n {
-		sum += devices
-	}
-	return sum
 }

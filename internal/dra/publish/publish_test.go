@@ -323,8 +323,12 @@ func BenchmarkUnchanged(b *testing.B) {
 	for b.Loop() {
 		p.reconcile(b.Context(), c, &l)
 	}
-	if writes != 1 || total(count("n1", l.resources)) != 1024 {
-		b.Errorf("%d writes of %d devices", writes, total(count("n1", l.resources)))
+	total := 0
+	for _, n := range count("n1", l.resources) {
+		total += n
+	}
+	if writes != 1 || total != 1024 {
+		b.Errorf("%d writes of %d devices", writes, total)
 	}
 	b.ReportMetric(float64(writes-1)/float64(b.N), "writes/op")
 }

@@ -116,19 +116,15 @@ func (n *Netns) RestoreDefaultRoutes(family Family, saved []SavedRoute, instead 
 		return err
 	}
 	for _, r := range own {
+		if !r.onlyThrough(instead) {
+			continue
+		}
 		// ESRCH means that it is already gone.
-		if err := n.deleteThrough(r, instead); err != nil && !errors.Is(err, unix.ESRCH) {
+		if err := n.handle.RouteDel(r.forDeletion()); err != nil && !errors.Is(err, unix.ESRCH) {
 			return fmt.Errorf("delete %v: %w", r, err)
 		}
 	}
 	return n.verifyRestored(family, want)
-}
-
-func (n *Netns) deleteThrough(r Route, link string) error {
-	if !r.onlyThrough(link) {
-		return nil
-	}
-	return n.handle.RouteDel(r.forDeletion())
 }
 
 func (n *Netns) verifyRestored(family Family, want []SavedRoute) error {

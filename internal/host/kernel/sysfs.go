@@ -213,10 +213,7 @@ type reader struct {
 // uevent gets class, IDs and driver with a single read, if possible.
 func (r *reader) uevent(f *Function) bool {
 	text, err := r.dir.read("uevent")
-	if err != nil {
-		return false
-	}
-	return parseUevent(text, f)
+	return err == nil && parseUevent(text, f)
 }
 
 // parseUevent modifies f only if class and IDs are valid. uevent numbers have no 0x prefix.

@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/go-cmp/cmp"
 	"go.uber.org/goleak"
 	clientrest "k8s.io/client-go/rest"
 
@@ -75,7 +74,7 @@ func startWith(t *testing.T, server *kubetest.Server, answer time.Duration) *fol
 		t.Fatal(err)
 	}
 	t.Cleanup(api.Close)
-	f.Follower, err = nodeconfig.New(nodeconfig.Config{
+	f.Follower = nodeconfig.New(nodeconfig.Config{
 		Node: "n1", API: api, Log: slog.New(slog.NewTextHandler(f, &slog.HandlerOptions{Level: slog.LevelInfo})),
 		Changed: func(c *v2alpha1.CiliumNetworkDriverNodeConfig) {
 			if c == nil {
@@ -85,9 +84,6 @@ func startWith(t *testing.T, server *kubetest.Server, answer time.Duration) *fol
 			f.changed <- fmt.Sprintf("%s of generation %d has %d", c.Name, c.Generation, c.Spec.DeviceManagerConfigs.Dummy.Count)
 		},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	f.ShortenWaits(answer)
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan struct{})
@@ -243,14 +239,4 @@ func TestServerUnavailable(t *testing.T) {
 		server.Start()
 		f.next("n1 of generation 2 has 5")
 	})
-}
-
-func TestNewNamesFaults(t *testing.T) {
-	_, err := nodeconfig.New(nodeconfig.Config{})
-	if err == nil {
-		t.Fatal("nothing at all is accepted")
-	}
-	if d := cmp.Diff("node: is missing\napi: is missing", err.Error()); d != "" {
-		t.Errorf("errors (-want +got):\n%s", d)
-	}
 }

@@ -71,7 +71,7 @@ func (m *Metrics) registerConfigs() {
 			states[s.State]++
 		}
 		for state, n := range states {
-			emit(float64(n), state.String())
+			emit(float64(n), string(state))
 		}
 	}, "state")
 	read("weft_operator_pending", "Nodes and cluster configurations waiting to be reconciled.",

@@ -59,7 +59,7 @@ func (l *leader) node(ctx context.Context, name string) error {
 	if err != nil {
 		return fmt.Errorf("%s of node %s: %w", v2alpha1.NodeConfigKind, name, err)
 	}
-	l.cfg.Log.InfoContext(ctx, "reconciled node config", "node", name, "did", step.Do.String(), "why", step.Why)
+	l.cfg.Log.InfoContext(ctx, "reconciled node config", "node", name, "did", string(step.Do), "why", step.Why)
 	return nil
 }
 

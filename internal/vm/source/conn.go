@@ -148,16 +148,7 @@ const (
 
 // String returns the state's name.
 func (s State) String() string {
-	switch s {
-	case Running:
-		return "running"
-	case Paused:
-		return "paused"
-	case Off:
-		return "off"
-	default:
-		return "unknown"
-	}
+	return cmp.Or(map[State]string{Running: "running", Paused: "paused", Off: "off"}[s], "unknown")
 }
 
 // State returns the run state of d.

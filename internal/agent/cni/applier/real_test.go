@@ -138,10 +138,7 @@ func (n *realNode) log() []string {
 func (n *realNode) startCleanup() *applier.Applier {
 	n.t.Helper()
 	log := slog.New(slog.DiscardHandler)
-	observer, err := recordwatch.New(n.at("state"), log)
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	observer := recordwatch.New(n.at("state"), log)
 	cleanup := applier.New(applier.Options{
 		Runner: applier.Plugin{Binary: n.bin, Conf: n.at("list")}, Records: observer,
 		PodState: func(planner.PodRef) applier.PodState { return applier.PodExists },

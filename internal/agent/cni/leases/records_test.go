@@ -21,7 +21,7 @@ import (
 func newRecords(t *testing.T) Records {
 	t.Helper()
 	r := Records{StateDir: t.TempDir(), Boot: "boot"}
-	store, err := journal.Open(r.dir(), record.Kind)
+	store, err := record.Open(r.StateDir)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -64,10 +64,7 @@ func newNode(t *testing.T) *node {
 		"delegates":    []any{map[string]any{"type": "pa", "name": "defnet", "cniVersion": "1.0.0", "result": result("10.0.0.2/24")}},
 	}
 	log := slog.New(slog.NewTextHandler(t.Output(), nil))
-	var err error
-	if n.Observer, err = recordwatch.New(n.in("state"), log); err != nil {
-		t.Fatal(err)
-	}
+	n.Observer = recordwatch.New(n.in("state"), log)
 	n.Timings(func(x recordwatch.Timing) {
 		n.mu.Lock()
 		defer n.mu.Unlock()

@@ -150,10 +150,7 @@ func TestDirectoryError(t *testing.T) {
 	if err := os.WriteFile(state, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	o, err := New(state, slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
+	o := New(state, slog.New(slog.DiscardHandler))
 	l := &loop{Observer: o, watched: map[string]bool{}, records: map[journal.Key]*entry{}}
 	defer l.close()
 	l.scan()
@@ -359,12 +356,6 @@ func heap() uint64 {
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return m.HeapAlloc
-}
-
-func TestRelativeStateDir(t *testing.T) {
-	if _, err := New("state", nil); err == nil {
-		t.Error("a relative path was taken")
-	}
 }
 
 // If the directory is moved and removed before fsnotify reports the move, fsnotify sends an error

@@ -36,10 +36,7 @@ type rig struct {
 // newRig makes an observer that does not run yet.
 func newRig(t *testing.T, state string) *rig {
 	t.Helper()
-	o, err := New(state, slog.New(slog.NewTextHandler(t.Output(), nil)))
-	if err != nil {
-		t.Fatal(err)
-	}
+	o := New(state, slog.New(slog.NewTextHandler(t.Output(), nil)))
 	r := &rig{Observer: o, t: t, state: state}
 	o.Notify(func(uid string) {
 		r.mu.Lock()

@@ -127,7 +127,7 @@ func TestTable(t *testing.T) {
 			table := c.world.table()
 			for name, want := range c.nodes {
 				d := table.Node(name)
-				if got := strings.TrimSpace(d.State.String() + " " + d.Config); got != want {
+				if got := strings.TrimSpace(string(d.State) + " " + d.Config); got != want {
 					t.Errorf("node %s is %q, not %q", name, got, want)
 				}
 			}
@@ -245,11 +245,11 @@ func TestProperty(t *testing.T) {
 			dirtyNodes, dirtyConfigs := table.Changed()
 			compare(t, "node", nodes, beforeNodes, dirtyNodes, func(name string) string {
 				d := table.Node(name)
-				return strings.TrimSpace(d.State.String() + " " + d.Config)
+				return strings.TrimSpace(string(d.State) + " " + d.Config)
 			})
 			compare(t, "configuration", configs, beforeConfigs, dirtyConfigs, func(name string) string {
 				s, _ := table.Config(name)
-				return s.State.String()
+				return string(s.State)
 			})
 			beforeNodes, beforeConfigs = nodes, configs
 		}
