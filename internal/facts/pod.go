@@ -4,11 +4,7 @@
 package facts
 
 // PodRef identifies one pod. The UID distinguishes it from a later pod with the same name.
-type PodRef struct {
-	Namespace string `json:"namespace"`
-	Name      string `json:"name"`
-	UID       string `json:"uid"`
-}
+type PodRef struct{ Namespace, Name, UID string }
 
 func (r PodRef) String() string { return "pod " + r.Namespace + "/" + r.Name }
 

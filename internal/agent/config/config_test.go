@@ -234,7 +234,8 @@ func TestLoadErrors(t *testing.T) {
 		t.Fatal(err)
 	}
 	for path, want := range map[string]string{
-		dir + "/none": ": cannot be read: no such file or directory", dir: ": is not a regular file", huge: ": has 1048577 bytes; the limit is 1048576",
+		dir + "/none": ": cannot be read: no such file or directory", dir: ": cannot be read: is not a regular file",
+		huge: ": cannot be read: is too large (more than 1048576 bytes)",
 	} {
 		_, err := Load(path, node("n1"))
 		if _, ok := errors.AsType[*Error](err); !ok || err.Error() != path+want {

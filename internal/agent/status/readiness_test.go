@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/agent/status"
 )
 
@@ -117,7 +118,7 @@ func TestSince(t *testing.T) {
 	m.Set("a", true, "")
 	m.Set("a", false, "gone")
 	m.Set("a", false, "still gone")
-	want := []status.Condition{
+	want := []debug.Condition{
 		{Name: "a", Why: "still gone", Since: time.Unix(4, 0)},
 		{Name: "b", Why: "first", Since: time.Unix(2, 0)},
 	}

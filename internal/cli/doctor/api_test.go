@@ -26,7 +26,7 @@ func serveAPI(t *testing.T, list listFunc, allowed func(user string, a rest.Acce
 	answer := func(r *http.Request) (string, error) {
 		if r.Method == http.MethodGet {
 			items, err := list(path.Base(r.URL.Path), r.URL.Query().Get("fieldSelector"))
-			return `{"items":[` + strings.Join(items, ",") + `]}`, err
+			return `{"kind":"List","items":[` + strings.Join(items, ",") + `]}`, err
 		}
 		var review struct {
 			Spec struct {

@@ -42,15 +42,16 @@ func (n Network) MayBeLocal() bool {
 	return slices.ContainsFunc(n.Types, func(t string) bool { return facts.Plugin(t).Reach == facts.MayBeLocal })
 }
 
-// Networks lists the NADs in namespace, or in all namespaces if it is empty.
-func Networks(ctx context.Context, api lister, namespace string) (*NetworkList, error) {
-	nads, err := api.List(ctx, rest.NADs(), namespace)
+// ListNetworks lists the NADs that req selects.
+func ListNetworks(ctx context.Context, finder rest.Finder, req Request) (output.Result, error) {
+	api := req.Select(finder, rest.NADs())
+	nads, err := api.List(ctx, rest.NADs(), req.Namespace)
 	if err != nil {
-		return nil, err
+		return output.Result{}, err
 	}
-	pods, err := api.List(ctx, rest.Pods(), namespace)
+	pods, err := api.List(ctx, rest.Pods(), req.Namespace)
 	if err != nil {
-		return nil, err
+		return output.Result{}, err
 	}
 	used := map[string]int{}
 	for _, pod := range pods {
@@ -64,7 +65,7 @@ func Networks(ctx context.Context, api lister, namespace string) (*NetworkList, 
 		}
 	}
 	list := &NetworkList{Networks: []Network{}, Unseen: []string{}}
-	if namespace != "" {
+	if req.Namespace != "" {
 		list.Unseen = append(list.Unseen, "pods of other namespaces that use these networks (-A lists them)")
 	}
 	empty := false
@@ -80,7 +81,8 @@ func Networks(ctx context.Context, api lister, namespace string) (*NetworkList, 
 	if empty {
 		list.Unseen = append(list.Unseen, "types of networks without spec.config, because each node reads their configuration from a local file")
 	}
-	return list, nil
+	names := Keep(req, &list.Networks, func(item Network) string { return item.Name })
+	return output.Result{Value: list, Table: list.WriteTable, Wide: list.writeWide, Names: names, Notes: list.Unseen}, nil
 }
 
 // ParseNetwork outlines a NAD. It leaves Pods at zero.
@@ -107,14 +109,4 @@ func (l *NetworkList) rows() [][]string {
 		rows = append(rows, []string{n.Namespace, n.Name, commas(n.Types), output.Dash(n.Resource), strconv.Itoa(n.Pods), commas(n.IPAM), n.Problem})
 	}
 	return rows
-}
-
-// ListNetworks lists NADs from the API server.
-func ListNetworks(ctx context.Context, api rest.Finder, r Request) (output.Result, error) {
-	l, err := Networks(ctx, r.Select(api, rest.NADs()), r.Namespace)
-	if err != nil {
-		return output.Result{}, err
-	}
-	names := Keep(r, &l.Networks, func(item Network) string { return item.Name })
-	return output.Result{Value: l, Table: l.WriteTable, Wide: l.writeWide, Names: names, Notes: l.Unseen}, nil
 }

@@ -67,15 +67,16 @@ func requestedNetworks(pod rest.Meta) ([]NetworkRequest, error) {
 	return all, read(plan.NetworksAnnotation, pod.Namespace)
 }
 
-// Pods lists the pods that have network annotations or are named in always.
-func Pods(ctx context.Context, api lister, namespace string, always ...string) (*PodList, error) {
-	objects, err := api.List(ctx, rest.Pods(), namespace)
+// ListPods lists the pods that have network annotations or that req names.
+func ListPods(ctx context.Context, finder rest.Finder, req Request) (output.Result, error) {
+	api := req.Select(finder, rest.Pods())
+	objects, err := api.List(ctx, rest.Pods(), req.Namespace)
 	if err != nil {
-		return nil, err
+		return output.Result{}, err
 	}
 	list := &PodList{Pods: []Pod{}, Unseen: []string{"whether pods have the networks in cni.defaultNetworks"}}
 	for _, o := range objects {
-		if !slices.Contains(always, o.Meta.Name) && !slices.ContainsFunc([]string{plan.NetworksAnnotation, plan.DefaultNetworkAnnotation, plan.StatusAnnotation}, func(a string) bool {
+		if !slices.Contains(req.Names, o.Meta.Name) && !slices.ContainsFunc([]string{plan.NetworksAnnotation, plan.DefaultNetworkAnnotation, plan.StatusAnnotation}, func(a string) bool {
 			return strings.TrimSpace(o.Meta.Annotations[a]) != ""
 		}) {
 			list.Others++
@@ -83,7 +84,12 @@ func Pods(ctx context.Context, api lister, namespace string, always ...string) (
 		}
 		list.Pods = append(list.Pods, ParsePod(o))
 	}
-	return list, nil
+	names := Keep(req, &list.Pods, func(item Pod) string { return item.Name })
+	notes := slices.Clone(list.Unseen)
+	if list.Others > 0 && len(req.Names) == 0 {
+		notes = append(notes, output.Count(list.Others, "pod")+" without network annotations")
+	}
+	return output.Result{Value: list, Table: list.WriteTable, Wide: list.writeWide, Names: names, Notes: notes}, nil
 }
 
 // ParsePod compares a pod's requested networks with its network-status.
@@ -176,18 +182,4 @@ func (l *PodList) rows() [][]string {
 		})
 	}
 	return rows
-}
-
-// ListPods lists pods from the API server.
-func ListPods(ctx context.Context, api rest.Finder, r Request) (output.Result, error) {
-	l, err := Pods(ctx, r.Select(api, rest.Pods()), r.Namespace, r.Names...)
-	if err != nil {
-		return output.Result{}, err
-	}
-	names := Keep(r, &l.Pods, func(item Pod) string { return item.Name })
-	notes := slices.Clone(l.Unseen)
-	if l.Others > 0 && len(r.Names) == 0 {
-		notes = append(notes, output.Count(l.Others, "pod")+" without network annotations")
-	}
-	return output.Result{Value: l, Table: l.WriteTable, Wide: l.writeWide, Names: names, Notes: notes}, nil
 }

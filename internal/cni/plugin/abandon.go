@@ -34,36 +34,32 @@ const (
 // the pod's first failed attachment is retried as long as any other that may hold an address.
 // Weft's own leases need no DEL, so they are no reason to wait.
 func (h *handler) shouldAbandon(s *record.Sandbox, a *record.Attachment, err error) bool {
+	rejects := func(e *delegate.Error) bool { return e.Rejected() && e.Index >= a.RejectedBy }
 	switch {
 	case h.conf.RetryDeleteOnError:
 		return false
 	case needsLeases(a.Attachment) && !s.EarlierBoot(h.boot) && recordedNetns(s) != "":
 		return false // the agent would release an address that the interface may still have
-	case a.Rejected && s.Cleanups >= maxDeletes && rejectedFrom(a.RejectedBy, err) && (blamesConfig(err) || needsLeases(a.Attachment) || h.rejectedBefore(s, a)):
+	case a.Rejected && s.Cleanups >= maxDeletes && allDelegates(err, rejects) && (allDelegates(err, blamesConfig) || needsLeases(a.Attachment) || h.rejectedBefore(s, a)):
 		return true
 	default:
 		return s.Cleanups+1 >= abandonAttempts && time.Since(s.FirstCleanup) >= abandonAfter
 	}
 }
 
-// rejectedFrom reports whether every error joined in err is a rejection by a plugin at index first
-// or later.
-func rejectedFrom(first int, err error) bool {
+// allDelegates reports whether every error joined in err is a delegate's error that matches.
+func allDelegates(err error, matches func(*delegate.Error) bool) bool {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
-		return !slices.ContainsFunc(joined.Unwrap(), func(err error) bool { return !rejectedFrom(first, err) })
+		return !slices.ContainsFunc(joined.Unwrap(), func(err error) bool { return !allDelegates(err, matches) })
 	}
 	e, ok := errors.AsType[*delegate.Error](err)
-	return ok && e.Rejected() && e.Index >= first
+	return ok && matches(e)
 }
 
-// blamesConfig reports whether every error joined in err has a code that no retry can change.
-func blamesConfig(err error) bool {
-	if joined, ok := err.(interface{ Unwrap() []error }); ok {
-		return !slices.ContainsFunc(joined.Unwrap(), func(err error) bool { return !blamesConfig(err) })
-	}
+// blamesConfig reports whether an error has a code that no retry can change.
+func blamesConfig(e *delegate.Error) bool {
 	const badVersion, badField, undecodable, invalid = 1, 2, 6, 7 // from the CNI specification
-	e, ok := errors.AsType[*delegate.Error](err)
-	return ok && slices.Contains([]uint{badVersion, badField, undecodable, invalid}, e.Code)
+	return slices.Contains([]uint{badVersion, badField, undecodable, invalid}, e.Code)
 }
 
 // rejectedBefore reports whether an earlier sandbox of the same pod still awaits cleanup of the same

@@ -136,7 +136,7 @@ func (p *Publisher) reconcile(ctx context.Context, c Config, l *lastPublished) b
 		out.Published = true
 		if out.Err = p.opts.Publish(ctx, resources); out.Err == nil {
 			*l = lastPublished{done: true, driver: c.Driver, resources: resources, problems: problems}
-			p.opts.Log.InfoContext(ctx, "published devices", "devices_by_pool", out.Devices)
+			p.opts.Log.InfoContext(ctx, "published devices", "pools", len(resources.Pools), "devices", total(out.Devices))
 		} else {
 			l.done = false // the published state is now unknown
 			p.opts.Log.WarnContext(ctx, "cannot publish devices; retrying", "err", out.Err)
@@ -175,4 +175,11 @@ func count(node string, resources resourceslice.DriverResources) map[string]int 
 		}
 	}
 	return n
+}
+
+func total(n map[string]int) (sum int) {
+	for _, devices := range n {
+		sum += devices
+	}
+	return sum
 }

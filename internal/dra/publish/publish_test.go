@@ -323,12 +323,8 @@ func BenchmarkUnchanged(b *testing.B) {
 	for b.Loop() {
 		p.reconcile(b.Context(), c, &l)
 	}
-	total := 0
-	for _, n := range count("n1", l.resources) {
-		total += n
-	}
-	if writes != 1 || total != 1024 {
-		b.Errorf("%d writes of %d devices", writes, total)
+	if writes != 1 || total(count("n1", l.resources)) != 1024 {
+		b.Errorf("%d writes of %d devices", writes, total(count("n1", l.resources)))
 	}
 	b.ReportMetric(float64(writes-1)/float64(b.N), "writes/op")
 }

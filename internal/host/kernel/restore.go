@@ -170,7 +170,10 @@ func (n *Netns) setMAC(l netlink.Link, mac net.HardwareAddr) error {
 }
 
 func wrap(what string, err error) error {
-	return wrap(fmt.Sprintf("%s", what), err)
+	if err != nil {
+		return fmt.Errorf("%s: %w", what, err)
+	}
+	return nil
 }
 
 // dropAddrs removes all addresses except IPv6 link-local ones, which the kernel manages.

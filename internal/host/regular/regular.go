@@ -41,7 +41,7 @@ func read(stat func(string) (fs.FileInfo, error), open func(string, int, fs.File
 	// Check before opening, because opening a device can have side effects, and again afterwards, in
 	// case the file was replaced.
 	if info, err := stat(name); err != nil {
-		return nil, err
+		return nil, &fs.PathError{Op: "open", Path: name, Err: Cause(err)}
 	} else if !info.Mode().IsRegular() {
 		return nil, ErrNotRegular
 	}

@@ -4,7 +4,6 @@
 package nodeconfig
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -28,8 +27,6 @@ type Config struct {
 	// Changed receives the initial configuration and every spec change, or nil if there is no
 	// configuration. It must not block or modify the object.
 	Changed func(*v2alpha1.CiliumNetworkDriverNodeConfig)
-	// Manager is the field manager for conditions. The default is weft-agent.
-	Manager string
 	Log     *slog.Logger
 }
 
@@ -59,7 +56,6 @@ const (
 
 // New returns a Follower without contacting the server.
 func New(cfg Config) *Follower {
-	cfg.Manager = cmp.Or(cfg.Manager, "weft-agent")
 	f := &Follower{cfg: cfg, events: flowcontrol.NewTokenBucketRateLimiter(eventsPerSecond, eventBurst)}
 	f.cache = watch.New(cfg.API, watch.Config[*nodeConfig, nodeConfig]{
 		What: f.object(), Kind: v2alpha1.GroupVersion().WithKind(v2alpha1.NodeConfigKind), Resource: v2alpha1.NodeConfigResource,

@@ -104,7 +104,7 @@ func (f *Follower) write(ctx context.Context, of *v2alpha1.CiliumNetworkDriverNo
 		APIVersion: v2alpha1.GroupVersion().String(), Kind: v2alpha1.NodeConfigKind, Metadata: patchMeta{of.Name, of.UID},
 		Status: v2alpha1.CiliumNetworkDriverNodeConfigStatus{Conditions: conditions},
 	}
-	got, err := f.patch(ctx, types.ApplyPatchType, p, map[string]string{"fieldManager": f.cfg.Manager, "force": "true"})
+	got, err := f.patch(ctx, types.ApplyPatchType, p, map[string]string{"fieldManager": fieldManager, "force": "true"})
 	switch code := rest.Code(err); {
 	case err == nil && containsAll(got.Status.Conditions, conditions):
 		return false, nil
@@ -149,3 +149,5 @@ func (f *Follower) patch(ctx context.Context, kind types.PatchType, p statusPatc
 	got := &v2alpha1.CiliumNetworkDriverNodeConfig{}
 	return got, f.cfg.API.Error("patch", "status", req.Do(ctx).Into(got))
 }
+
+const fieldManager = "weft-agent"

@@ -115,7 +115,7 @@ func TestLoad(t *testing.T) {
 	if err := os.WriteFile(big, make([]byte, 1<<20+1), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := rest.Load(big); err == nil || !strings.HasSuffix(err.Error(), "larger than 1048576 bytes") {
+	if _, err := rest.Load(big); err == nil || !strings.HasSuffix(err.Error(), "is too large (more than 1048576 bytes)") {
 		t.Errorf("error %v", err)
 	}
 }

@@ -21,13 +21,16 @@ const saveInterval = time.Second
 // PodEntries lists the network-status entries that Weft owns on a pod. If a record is deleted while
 // the agent is down, nothing else distinguishes its entries from another writer's.
 type PodEntries struct {
-	planner.PodRef
-	Entries []Entry `json:"entries"`
+	Namespace string  `json:"namespace"`
+	Name      string  `json:"name"`
+	UID       string  `json:"uid"`
+	Entries   []Entry `json:"entries"`
 }
 
 // Entry is a network-status entry and the container ID of the last sandbox that had it.
 type Entry struct {
-	report.Name
+	Network   string `json:"network"`
+	Interface string `json:"interface,omitempty"`
 	Container string `json:"containerID"`
 }
 
@@ -75,11 +78,12 @@ func (r *Reconciler) restore(m PodEntries) {
 	r.mu.Lock()
 	st := r.stateOf(m.UID)
 	if st.entries == nil {
-		st.entries, st.pod = map[report.Name]string{}, m.PodRef
+		st.entries, st.pod = map[report.Name]string{}, planner.PodRef{Namespace: m.Namespace, Name: m.Name, UID: m.UID}
 	}
 	for _, h := range m.Entries {
-		if _, known := st.entries[h.Name]; !known {
-			st.entries[h.Name] = h.Container
+		name := report.Name{Network: h.Network, Interface: h.Interface}
+		if _, known := st.entries[name]; !known {
+			st.entries[name] = h.Container
 		}
 	}
 	r.mu.Unlock()
@@ -96,9 +100,9 @@ func (r *Reconciler) snapshot() []PodEntries {
 		if len(st.entries) == 0 {
 			continue
 		}
-		m := PodEntries{PodRef: st.pod}
+		m := PodEntries{Namespace: st.pod.Namespace, Name: st.pod.Name, UID: st.pod.UID}
 		for name, container := range st.entries {
-			m.Entries = append(m.Entries, Entry{name, container})
+			m.Entries = append(m.Entries, Entry{name.Network, name.Interface, container})
 		}
 		slices.SortFunc(m.Entries, func(a, b Entry) int {
 			return cmp.Or(cmp.Compare(a.Network, b.Network), cmp.Compare(a.Interface, b.Interface))

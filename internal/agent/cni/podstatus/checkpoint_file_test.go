@@ -35,7 +35,7 @@ func TestCheckpointV1(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := fmt.Sprint(FileCheckpoint(dir, dir, slog.New(slog.DiscardHandler)).Load())
-	if want := "[{pod default/web [{{default/storage } idweb} {{default/storage net1} idweb} {{pods } idweb} {{pods eth0} idweb}]}]"; got != want {
+	if want := "[{default web uid-web [{default/storage  idweb} {default/storage net1 idweb} {pods  idweb} {pods eth0 idweb}]}]"; got != want {
 		t.Errorf("loaded %s, want %s", got, want)
 	}
 }

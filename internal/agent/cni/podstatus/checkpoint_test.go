@@ -11,8 +11,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/weftnet/weft/internal/cni/planner"
 )
 
 // The checkpoint lets the next agent handle sandboxes that changed while no agent ran.
@@ -81,9 +79,9 @@ func TestChangesWhileAgentDown(t *testing.T) {
 // The checkpoint is restored during a reconcile that would otherwise find nothing to do.
 func TestRestoreDuringReconcile(t *testing.T) {
 	old := sandbox("c1", "a", "uid-a", "10.0.0.2/24", "default/netb")
-	known := PodEntries{PodRef: planner.PodRef{Namespace: "default", Name: "a", UID: "uid-a"}}
+	known := PodEntries{Namespace: "default", Name: "a", UID: "uid-a"}
 	for _, name := range namesOf(old) {
-		known.Entries = append(known.Entries, Entry{name, "c1"})
+		known.Entries = append(known.Entries, Entry{name.Network, name.Interface, "c1"})
 	}
 	status, _ := json.Marshal(statusOf(old, "10.0.0.2"))
 	for _, look := range []func(r *rig){

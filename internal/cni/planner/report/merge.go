@@ -25,10 +25,7 @@ type Status struct {
 }
 
 // Name identifies a network-status entry.
-type Name struct {
-	Network   string `json:"network"`
-	Interface string `json:"interface,omitempty"`
-}
+type Name struct{ Network, Interface string }
 
 // NamesOf returns the names under which the attachments may appear: the planned ones and those in
 // their results.
