@@ -10,6 +10,7 @@ kind: Component
 resources:
   - rbac.yaml
   - policy.yaml
+components: [../network-status]
 patches:
   - target: {kind: Deployment, name: weft-operator}
     patch: |-

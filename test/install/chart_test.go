@@ -52,6 +52,10 @@ func TestSameObjects(t *testing.T) {
 			set{"services.enabled": true, "placement.enabled": true, "networkDriver.enabled": true},
 			[]string{"", "operator", "component:services", "component:placement", driver},
 		},
+		"two users of the network-status policy": {
+			set{"services.enabled": true, "networkDriver.enabled": true},
+			[]string{"", "operator", "component:services", "component:network-status", driver},
+		},
 		"IPAM": {
 			set{"ipam.enabled": true, "ipam.installClaimCRD": false, "networkDriver.enabled": true, "operator.webhook.pods": true},
 			[]string{"", "operator", pods, "component:ipam", driver},

@@ -92,7 +92,8 @@ directories:
   # With containerd's netns_mounts_under_state_dir, set /run/containerd/io.containerd.grpc.v1.cri/netns.
   netns: ""
 
-# Restricts the agent's writes to pods, nodes and leases to its own node. Requires Kubernetes 1.32.
+# Restricts the agent's writes to pods, nodes and leases to its own node, and keeps tenants from writing
+# network-status if a feature trusts it. Requires Kubernetes 1.32.
 admissionPolicy:
   enabled: true
 
