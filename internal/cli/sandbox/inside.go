@@ -104,7 +104,7 @@ type inside struct {
 	answers *json.Encoder
 
 	runtime   *runtime
-	agent     *localAgent // nil unless a network uses weft-ipam
+	agent     *localAgent // nil unless Weft allocates addresses
 	host      *host
 	hostNeeds hostNeeds
 	missing   []string // link types that the kernel lacks
@@ -122,9 +122,12 @@ func (i *inside) run(ctx context.Context, kept <-chan struct{}) error {
 	if err := i.prepare(); err != nil {
 		return err
 	}
-	if i.hostNeeds.leases {
+	if mode := i.runtime.ipamMode(i.hostNeeds); mode != plan.IPAMNoAgent {
+		if mode == plan.IPAMTakeOver {
+			i.progress("whereabouts is not installed, so Weft's allocator serves its networks")
+		}
 		var err error
-		if i.agent, err = startLocalAgent(ctx, i.set, i.runtime, i.stderr); err != nil {
+		if i.agent, err = startLocalAgent(ctx, i.set, i.runtime, mode, i.stderr); err != nil {
 			return fmt.Errorf("start the address allocator: %w", err)
 		}
 	}

@@ -34,22 +34,35 @@ const (
 	agentSocket = agentDir + "/agent.sock"
 )
 
-// localAgent replaces weft-planner when a network uses weft-ipam. It runs the agent's planner and
+// ipamMode says which networks need the local agent. Weft's allocator reads the syntax of whereabouts, so
+// it stands in if that plugin is missing.
+func (r *runtime) ipamMode(needs hostNeeds) plan.IPAMMode {
+	switch _, err := delegate.Find(ipam.TypeWhereabouts, strings.Join(r.cni.Path, ":")); {
+	case needs.ipam[ipam.TypeWhereabouts] && err != nil:
+		return plan.IPAMTakeOver
+	case needs.ipam[ipam.Type]:
+		return plan.IPAMEnabled
+	}
+	return plan.IPAMNoAgent
+}
+
+// localAgent replaces weft-planner when Weft allocates addresses. It runs the agent's planner and
 // allocator on the manifests, and keeps the leases in memory.
 type localAgent struct {
 	set       *manifests.Set
+	mode      plan.IPAMMode
 	store     *lease.Memory
 	records   leases.Records
 	allocator *lease.Allocator
 }
 
 // startLocalAgent serves weft-cni until the process exits, and points the runtime at it.
-func startLocalAgent(ctx context.Context, set *manifests.Set, r *runtime, stderr io.Writer) (*localAgent, error) {
+func startLocalAgent(ctx context.Context, set *manifests.Set, r *runtime, mode plan.IPAMMode, stderr io.Writer) (*localAgent, error) {
 	if err := r.useAgent(); err != nil {
 		return nil, err
 	}
 	log := slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: slog.LevelError}))
-	a := &localAgent{set: set, store: lease.NewMemory(), records: leases.Records{StateDir: stateDir, Boot: journal.BootID()}}
+	a := &localAgent{set: set, mode: mode, store: lease.NewMemory(), records: leases.Records{StateDir: stateDir, Boot: journal.BootID()}}
 	a.allocator = lease.New(lease.Config{Store: a.store, Node: "sandbox", Journal: a.records.Journal, Check: a.records.Check, Log: log})
 	s, err := server.New(agentSocket, 0o600, func(ctx context.Context, req protocol.Request) protocol.Response {
 		return planner.Handle(ctx, req, func(*netconf.Conf) (planner.Source, error) { return a, nil }, nil)
@@ -103,7 +116,7 @@ func (a *localAgent) Devices(context.Context, *plan.Pod) (map[string][]string, e
 func (a *localAgent) Warnings() []cnierr.Warning { return nil }
 
 // IPAM implements planner.IPAMSource.
-func (a *localAgent) IPAM() plan.IPAMMode { return plan.IPAMEnabled }
+func (a *localAgent) IPAM() plan.IPAMMode { return a.mode }
 
 // Allocate implements planner.Allocator. It ignores IPAMClaims, because no pod has a successor here.
 func (a *localAgent) Allocate(ctx context.Context, req protocol.AllocateRequest) ([]ipam.Result, error) {

@@ -9,6 +9,21 @@ import (
 	"testing"
 )
 
+func TestAllocatorStandsInForWhereabouts(t *testing.T) {
+	t.Parallel()
+	r := report(t, false, 0, "-f", manifestDir(t, map[string]string{
+		"network.yaml": `{apiVersion: k8s.cni.cncf.io/v1, kind: NetworkAttachmentDefinition, metadata: {name: lan}, spec: {config:
+  '{"cniVersion":"1.0.0","type":"macvlan","master":"eth1","ipam":{"type":"whereabouts","range":"10.5.0.0/24","range_start":"10.5.0.7"}}'}}`,
+		"a.yaml": podYAML("a", "lan"), "b.yaml": podYAML("b", "lan"),
+	}))
+	if len(r.Probes) != 2 || len(r.Left)+len(r.Faults) > 0 {
+		t.Fatalf("report: %+v", r)
+	}
+	if p := r.Probes[0]; p.Error != "" || p.From.Address.String() != "10.5.0.7" || p.To.Address.String() != "10.5.0.8" {
+		t.Errorf("got the probe %+v, want one from 10.5.0.7 that reaches 10.5.0.8", p)
+	}
+}
+
 func TestLeasedAddresses(t *testing.T) {
 	t.Parallel()
 	nad := func(name, mode, ipam string) string {

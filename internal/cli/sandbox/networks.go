@@ -12,7 +12,6 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 	"github.com/weftnet/weft/internal/facts"
-	"github.com/weftnet/weft/internal/ipam"
 )
 
 // clusterBridge is the bridge of the generated pod network.
@@ -20,10 +19,10 @@ const clusterBridge = facts.DefaultBridge
 
 // hostNeeds is what the networks require of the host.
 type hostNeeds struct {
-	masters  []string // links that must exist, sorted, without duplicates
-	bridges  []string // created by the bridge plugin, which never deletes them
-	dataDirs []string // where host-local keeps addresses
-	leases   bool     // a network uses weft-ipam
+	masters  []string        // links that must exist, sorted, without duplicates
+	bridges  []string        // created by the bridge plugin, which never deletes them
+	dataDirs []string        // where host-local keeps addresses
+	ipam     map[string]bool // the values of ipam.type
 	// kinds holds the link types that each network creates, by NAD namespace/name or configuration
 	// name.
 	kinds map[string][]string
@@ -31,12 +30,12 @@ type hostNeeds struct {
 
 // findHostNeeds inspects NADs and configuration files. It skips invalid ones, which ADD reports.
 func findHostNeeds(nads []manifests.NAD, files []netconf.Network) hostNeeds {
-	w := hostNeeds{kinds: map[string][]string{}}
+	w := hostNeeds{kinds: map[string][]string{}, ipam: map[string]bool{}}
 	masters, bridges := map[string]bool{"eth0": true}, map[string]bool{}
 	dataDirs := map[string]bool{"/var/lib/cni/networks": true}
 	note := func(network netconf.Network) (kinds []string) {
 		for _, p := range network.Plugins {
-			w.leases = w.leases || p.IPAM == ipam.Type
+			w.ipam[p.IPAM] = true
 			conf := p.Settings()
 			masters[conf.Master] = true
 			if p.Traits().TakesDevice {
