@@ -70,12 +70,15 @@ func (r Rules) Annotations() map[string]string {
 
 // Admit returns an error unless workloads in namespace may use the network.
 func (r Rules) Admit(namespace string) error {
-	if !r.Limited || slices.Contains(split(r.Namespaces), namespace) {
+	if !r.Limited || slices.Contains(r.Listed(), namespace) {
 		return nil
 	}
 	return fmt.Errorf("its annotation %s does not list namespace %.64q; ask the network's administrator to add it",
 		NamespacesAnnotation, namespace)
 }
+
+// Listed returns the entries of NamespacesAnnotation.
+func (r Rules) Listed() []string { return split(r.Namespaces) }
 
 // Forbidden returns the requests that the NAD forbids.
 func (r Rules) Forbidden() ([]Request, error) { return ParseRequests(split(r.Requests)) }

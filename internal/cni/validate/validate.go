@@ -22,6 +22,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/selection"
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/rule"
+	"github.com/weftnet/weft/internal/tenant"
 )
 
 // Prefixes of the objects that findings name.
@@ -70,7 +71,21 @@ func Network(ref plan.NADRef, nad plan.NAD, node Node) []rule.Finding {
 		}
 	}
 	pod := PodObject(in.Pod.Namespace, in.Pod.Name)
-	return slices.DeleteFunc(Findings(Warnings(in, out.Warnings), err), func(f rule.Finding) bool { return f.Object == pod })
+	warnings := Warnings(in, append(out.Warnings, checkNamespaces(object, nad.Rules)...))
+	return slices.DeleteFunc(Findings(warnings, err), func(f rule.Finding) bool { return f.Object == pod })
+}
+
+// checkNamespaces warns about the first allowed namespace that is not a name. The other entries still work.
+func checkNamespaces(object string, rules tenant.Rules) []cnierr.Warning {
+	for _, entry := range rules.Listed() {
+		if selection.Namespace(entry) != nil {
+			return []cnierr.Warning{{
+				Object: object, Field: "annotation " + tenant.NamespacesAnnotation,
+				Text: cnierr.Quote(entry) + " is not a namespace's name, so it allows none; list each name, or remove the annotation to allow all",
+			}}
+		}
+	}
+	return nil
 }
 
 // Pod checks a pod's annotations as far as that is possible without its networks.
