@@ -21,13 +21,15 @@ spec:
     - name: operator
       expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:weft-operator$')
   variables:
-    - name: otherLabels
-      expression: >-
-        [object, oldObject].map(o, o.metadata.?labels.orValue({})
-          .transformMap(key, value, !key.startsWith('host-link.weftnet.github.io/'), value))
+    - name: before
+      expression: oldObject.metadata.?labels.orValue({})
+    - name: after
+      expression: object.metadata.?labels.orValue({})
   validations:
     - expression: >-
-        variables.otherLabels[0] == variables.otherLabels[1] && object.spec == oldObject.spec &&
+        [variables.before, variables.after].all(labels, labels.all(k,
+          k.startsWith('host-link.weftnet.github.io/') || variables.before[?k] == variables.after[?k])) &&
+        object.spec == oldObject.spec &&
         object.metadata.?annotations == oldObject.metadata.?annotations &&
         object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences &&
         object.metadata.?finalizers == oldObject.metadata.?finalizers
