@@ -15,6 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/weftnet/weft/test/lab"
 )
@@ -26,9 +27,7 @@ func BenchmarkServices(b *testing.B) {
 	const podsPerService, changes = 20, 50
 	r := newServicesRig(b)
 	r.must(lab.Cluster(b).StartEndpointSlices())
-	twin := r.service("twin")
-	twin.Annotations, twin.Spec.Selector = nil, map[string]string{"app": "app-0"}
-	r.create(twin)
+	r.createTwin("twin", "app-0")
 	subject := r.pod("app-0", "subject", "10.1.255.1", "True")
 	b.Cleanup(func() { // one request for all pods would time out
 		everyNode(10000, func(i int) {
@@ -51,9 +50,7 @@ func BenchmarkServices(b *testing.B) {
 
 			o := operate(b, "--enable-services", "--leader-election=false")
 			o.ready()
-			for last := -1.0; last != r.sliceWrites(); pause(b, 5*time.Second) {
-				last = r.sliceWrites()
-			}
+			r.settle(b)
 			report(float64(o.anonymous())/1024, "first-RssAnon-MiB")
 			o.end(syscall.SIGTERM)
 			before := r.sliceWrites()
@@ -63,14 +60,82 @@ func BenchmarkServices(b *testing.B) {
 			report(r.sliceWrites()-before, "steady-writes")
 
 			before = r.sliceWrites()
-			took := r.timeReadiness(subject, changes)
+			took := r.timeReadiness(subject, changes, func(int) {})
 			report((r.sliceWrites()-before)/(2*changes), "writes-per-change") // both controllers write
-			for service, unit := range map[string]string{"app-0": "weft-p50-ms", "twin": "kube-p50-ms"} {
-				slices.Sort(took[service])
-				report(float64(took[service][changes/2].Microseconds())/1000, unit)
-			}
+			reportReadiness(took, report)
 			report(float64(o.anonymous())/1024, "RssAnon-MiB")
 			o.end(syscall.SIGTERM)
+		}
+	}
+}
+
+// BenchmarkReadinessToEndpoint times a pod's readiness changes beside kube-controller-manager's, while
+// another namespace has 1,000 Services for each controller. Before each change, that namespace does
+// nothing, edits 30 pods that no Service selects, or changes the readiness of a pod in 100 Services.
+func BenchmarkReadinessToEndpoint(b *testing.B) {
+	const changes, services, selecting, edits = 50, 1000, 100, 30
+	r := newServicesRig(b)
+	r.must(lab.Cluster(b).StartEndpointSlices())
+	r.create(r.service("app-0"))
+	r.createTwin("twin", "app-0")
+	subject := r.pod("app-0", "subject", "10.1.0.1", "True")
+
+	neighbour := &servicesRig{r.operatorWorld, lab.Namespace(b)}
+	neighbour.network("10.1.0.0/16")
+	popular := neighbour.pod("popular", "popular", "10.1.0.2", "True")
+	everyNode(edits, func(i int) { neighbour.pod("other", fmt.Sprint("pod-", i), fmt.Sprint("10.1.1.", 1+i), "True") })
+	everyNode(services, func(i int) {
+		app := fmt.Sprint("app-", i)
+		s := neighbour.service(app)
+		if i < selecting {
+			app = "popular"
+		}
+		s.Annotations[serviceSelector] = "app=" + app
+		neighbour.create(s)
+		neighbour.createTwin(fmt.Sprint("twin-", i), app)
+	})
+	operate(b, "--enable-services", "--leader-election=false").ready()
+
+	edit := func(change int) {
+		everyNode(edits, func(i int) {
+			_, err := r.kube.CoreV1().Pods(neighbour.ns).Patch(b.Context(), fmt.Sprint("pod-", i), types.MergePatchType,
+				fmt.Appendf(nil, `{"metadata": {"labels": {"change": "%d"}}}`, change), metav1.PatchOptions{})
+			r.must(err)
+		})
+	}
+	flip := func(change int) { popular = neighbour.setStatus(popular, corev1.PodRunning, flipped(change)) }
+	for b.Loop() {
+		for name, before := range map[string]func(int){"quiet": func(int) {}, "edits": edit, "writes": flip} {
+			r.settle(b)
+			reportReadiness(r.timeReadiness(subject, changes, before), func(value float64, unit string) { b.ReportMetric(value, name+"-"+unit) })
+		}
+	}
+}
+
+// createTwin creates an ordinary Service for the pods of an app.
+func (r *servicesRig) createTwin(name, app string) {
+	twin := r.service(name)
+	twin.Annotations, twin.Spec.Selector = nil, map[string]string{"app": app}
+	r.create(twin)
+}
+
+// settle waits until no controller writes EndpointSlices.
+func (r *servicesRig) settle(b *testing.B) {
+	b.Helper()
+	for last := -1.0; last != r.sliceWrites(); pause(b, 5*time.Second) {
+		last = r.sliceWrites()
+	}
+}
+
+func flipped(change int) corev1.ConditionStatus {
+	return []corev1.ConditionStatus{"False", "True"}[change%2]
+}
+
+func reportReadiness(took map[string][]time.Duration, report func(value float64, unit string)) {
+	for service, controller := range map[string]string{"app-0": "weft", "twin": "kube"} {
+		times := slices.Sorted(slices.Values(took[service]))
+		for _, percentile := range []int{50, 90} {
+			report(float64(times[len(times)*percentile/100].Microseconds())/1000, fmt.Sprintf("%s-p%d-ms", controller, percentile))
 		}
 	}
 }
@@ -93,7 +158,7 @@ func (r *servicesRig) sliceWrites() (sum float64) {
 
 // timeReadiness flips a ready pod's readiness an even number of times, and returns how long each
 // Service's slice took to follow.
-func (r *servicesRig) timeReadiness(pod *corev1.Pod, changes int) map[string][]time.Duration {
+func (r *servicesRig) timeReadiness(pod *corev1.Pod, changes int, before func(change int)) map[string][]time.Duration {
 	r.t.Helper()
 	options := metav1.ListOptions{LabelSelector: discoveryv1.LabelServiceName + " in (app-0,twin)"}
 	list, err := r.kube.DiscoveryV1().EndpointSlices(r.ns).List(r.t.Context(), options)
@@ -104,8 +169,9 @@ func (r *servicesRig) timeReadiness(pod *corev1.Pod, changes int) map[string][]t
 	defer watcher.Stop()
 	took := map[string][]time.Duration{}
 	for i := range changes {
+		before(i)
 		began := time.Now()
-		pod = r.setStatus(pod, corev1.PodRunning, []corev1.ConditionStatus{"False", "True"}[i%2])
+		pod = r.setStatus(pod, corev1.PodRunning, flipped(i))
 		for len(took["app-0"]) == i || len(took["twin"]) == i {
 			slice, ok := (<-watcher.ResultChan()).Object.(*discoveryv1.EndpointSlice)
 			if !ok {
