@@ -16,6 +16,14 @@ rules:
   - apiGroups: [k8s.cni.cncf.io]
     resources: [network-attachment-definitions]
     verbs: [get, list, watch]
+  # Finds the labels that a node's pods require, before it removes one.
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [list]
+  # Finds the devices that a claim can provide.
+  - apiGroups: [resource.k8s.io]
+    resources: [resourceslices]
+    verbs: [list]
   # Sets the webhook's caBundle.
   - apiGroups: [admissionregistration.k8s.io]
     resources: [mutatingwebhookconfigurations]

@@ -5,33 +5,34 @@ package agent
 
 import (
 	"github.com/weftnet/weft/internal/cni/hostlink"
-	"github.com/weftnet/weft/internal/cni/hostlink/local"
+	"github.com/weftnet/weft/internal/kube/informers"
+	"github.com/weftnet/weft/internal/kube/nodereport"
 )
 
-// hostLinks returns nodereport.Report.HostLinks. It lists the links only if a NAD has the annotation.
-func (a *Agent) hostLinks() map[string]string {
-	if a.cluster.SyncError() != nil {
-		return nil
-	}
+// maxListedNADs bounds nodereport.Report.HostLinks.
+const maxListedNADs = 32
+
+// reportHostLinks sets the Links and HostLinks of r. It lists the links only if a NAD has the annotation.
+func reportHostLinks(r *nodereport.Report, nads []*informers.NAD, list func() ([]hostlink.Link, error)) {
 	var links []hostlink.Link
-	chosen := map[string]string{}
-	for _, nad := range a.cluster.NADs() {
-		annotation := nad.Annotations[hostlink.Annotation]
-		if annotation == "" {
-			continue
-		}
-		choice, err := hostlink.Parse(annotation)
-		if err != nil {
-			continue // lint and the pods' events report it
-		}
-		if links == nil {
-			if links, err = local.Links(); err != nil {
-				return nil
+	byValue, byNAD := map[string]string{}, map[string]string{}
+	for _, nad := range nads {
+		value := nad.Annotations[hostlink.Annotation]
+		if _, seen := byValue[value]; !seen && value != "" {
+			var err error
+			if links == nil {
+				if links, err = list(); err != nil {
+					return
+				}
 			}
+			choice, _ := hostlink.Parse(value) // lint and the pods' events report both errors
+			byValue[value], _ = choice.Resolve(links)
 		}
-		if name, err := choice.Resolve(links); err == nil {
-			chosen[nad.Namespace+"/"+nad.Name] = name
+		if link := byValue[value]; link != "" {
+			byNAD[nad.Namespace+"/"+nad.Name] = link
 		}
 	}
-	return chosen
+	if r.Links = byValue; len(byNAD) <= maxListedNADs {
+		r.HostLinks = byNAD
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"context"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/hostlink/local"
 	"github.com/weftnet/weft/internal/kube/nodereport"
 )
 
@@ -30,7 +31,12 @@ func (a *Agent) nodeReport() nodereport.Report {
 	if a.cfg.CNI.Enabled {
 		r.InspectCNI(state.Paths.BinDir, state.Conf.Path)
 		r.OtherPlugins = otherPlugins(&r, a.observer.Sandboxes())
-		r.HostLinks = a.hostLinks()
+		if a.cluster.SyncError() == nil {
+			reportHostLinks(&r, a.cluster.NADs(), local.Links)
+		}
+		if c, err := a.cfg.CNI.Namespaces(); err == nil { // the agent does not start with an invalid key
+			r.Namespaces = &nodereport.Namespaces{Multus: c.MultusNamespace, DefaultNetworks: c.DefaultNetworks, Isolated: c.NamespaceIsolation, Global: c.GlobalNamespaces}
+		}
 		links := a.links.State()
 		r.Bridges, r.DownLinks = links.Bridges, links.Down
 	}

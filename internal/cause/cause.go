@@ -46,6 +46,7 @@ const (
 	DuplicateAddress    ID = "DuplicateAddress"
 	DeviceFailed        ID = "DeviceFailed"
 	Misconfigured       ID = "Misconfigured"
+	NotPlaced           ID = "NotPlaced"
 )
 
 // Tag names the cause in an error's text. It is for an error that only the kubelet can report.

@@ -30,6 +30,7 @@ type PluginTraits struct {
 
 	Stacked     bool // the pod's link sits on a host link, and is deleted with it
 	SharesMAC   bool // the pod's link has the MAC address of that host link
+	HidesPod    bool // the node cannot reach the pod through that host link
 	OnlyLink    bool // DEL does nothing but delete the link and call IPAM
 	TakesDevice bool // it moves a device of the host into the pod
 	RunsIPAM    bool // it executes the binary that ipam.type names; others may read that key differently
@@ -42,10 +43,10 @@ type PluginTraits struct {
 var plugins = map[string]PluginTraits{
 	"bridge":              {LinkKey: BridgeKey, Creates: "bridge", Reach: MayBeLocal, RunsIPAM: true, ReadsMAC: true},
 	"ptp":                 {Creates: "veth", Reach: MayBeLocal, RunsIPAM: true},
-	"macvlan":             {LinkKey: MasterKey, Creates: "macvlan", Reach: AllNodes, Stacked: true, OnlyLink: true, RunsIPAM: true, ReadsMAC: true},
-	"ipvlan":              {LinkKey: MasterKey, Creates: "ipvlan", Reach: AllNodes, Stacked: true, OnlyLink: true, RunsIPAM: true, SharesMAC: true},
+	"macvlan":             {LinkKey: MasterKey, Creates: "macvlan", Reach: AllNodes, Stacked: true, HidesPod: true, OnlyLink: true, RunsIPAM: true, ReadsMAC: true},
+	"ipvlan":              {LinkKey: MasterKey, Creates: "ipvlan", Reach: AllNodes, Stacked: true, HidesPod: true, OnlyLink: true, RunsIPAM: true, SharesMAC: true},
 	"vlan":                {LinkKey: MasterKey, Creates: "vlan", Reach: AllNodes, Stacked: true, RunsIPAM: true},
-	"macvtap":             {Stacked: true, ReadsMAC: true},
+	"macvtap":             {Stacked: true, HidesPod: true, ReadsMAC: true},
 	"host-device":         {Reach: AllNodes, TakesDevice: true, RunsIPAM: true},
 	"sriov":               {Reach: AllNodes, TakesDevice: true, RunsIPAM: true, ReadsMAC: true},
 	"ib-sriov":            {Reach: AllNodes},

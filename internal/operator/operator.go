@@ -187,7 +187,11 @@ func (o *Operator) webhooks(m manager.Manager, objects *cache.Cache, ipamAPI *ku
 	if !o.cfg.Placement {
 		return []manager.Runnable{k, server}, nil
 	}
-	c := placement.New(placement.Config{Cache: objects, Namespace: o.cfg.Namespace, Log: o.log.With("part", "placement")})
+	api, err := client.New(o.conn)
+	if err != nil {
+		return nil, err
+	}
+	c := placement.New(placement.Config{Cache: objects, API: api.JSON(), Log: o.log.With("part", "placement")})
 	server.Register(placement.Path, &admission.Webhook{Handler: c})
 	return []manager.Runnable{k, server, c}, nil
 }

@@ -49,6 +49,8 @@ const (
 	DuplicateAddress           ID = "duplicate-address"
 	FixedAddressReplicas       ID = "fixed-address-replicas"
 	FixedAddressRollout        ID = "fixed-address-rollout"
+	UnreachableClusterIP       ID = "unreachable-cluster-ip"
+	LeftoverEndpoints          ID = "leftover-endpoints"
 	MissingIPAMPlugin          ID = "missing-ipam-plugin"
 	DuplicatePodIfName         ID = "duplicate-pod-ifname"
 	EmptyDevicePool            ID = "empty-device-pool"
@@ -228,6 +230,14 @@ func All() []Rule { //nolint:funlen // a table
 		{
 			FixedAddressRollout, Warning, "A Deployment with a fixed IP or MAC address starts its new pod while the old one runs. For an address in a `weft-ipam` range, the rollout stalls; otherwise both pods have the address.",
 			"set spec.strategy.type to Recreate, or maxSurge to 0",
+		},
+		{
+			UnreachableClusterIP, Warning, "A Service on a macvlan, ipvlan or macvtap network is not headless. Its cluster IP works only if the nodes have another route to the pods.",
+			"create the Service again with clusterIP: None",
+		},
+		{
+			LeftoverEndpoints, Warning, "A Service had `spec.selector` before, and an EndpointSlice in the input still has the pods' primary addresses.",
+			"delete the Service and create it again",
 		},
 		{
 			MissingIPAMPlugin, Warning, "An IPAM plugin's binary is not on the node, but the main plugin may implement it. Only `explain` checks this.",

@@ -306,6 +306,15 @@ func TestStartupTaintKey(t *testing.T) {
 	}
 }
 
+func TestPlacementFailurePolicy(t *testing.T) {
+	for value, want := range map[any]string{"Fail": "Fail", nil: "Ignore"} { // --reuse-values leaves it unset
+		all := rendered(t, defaultCluster, set{"placement.enabled": true, "placement.failurePolicy": value})
+		if got := at(t, all["MutatingWebhookConfiguration <nil>/weft-operator"], "webhooks", "placement.weft-operator.svc", "failurePolicy"); got != want {
+			t.Errorf("%v: got %v, want %s", value, got, want)
+		}
+	}
+}
+
 // In another namespace no object refers to kube-system, not even in a CEL expression.
 func TestOtherNamespace(t *testing.T) {
 	all := rendered(t, cluster{"networks", "v1.34.0"}, set{"networkDriver.enabled": true, "vmi.mode": "publish"})

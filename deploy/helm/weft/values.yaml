@@ -58,6 +58,9 @@ services:
 # docs/guides/services.md.
 placement:
   enabled: false
+  # While no operator answers, Ignore admits pods with networks unchanged, and Fail refuses them. Use Fail
+  # with device networks: a pod that was admitted without its device request never starts.
+  failurePolicy: Ignore
 
 # KubeVirt support: disabled, report (one VMINetworkReport per VM), observe (metrics only) or
 # publish (writes the VMI's status, which an unmodified KubeVirt reverts).

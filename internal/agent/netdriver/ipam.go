@@ -5,11 +5,9 @@ package netdriver
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 
 	"github.com/weftnet/weft/internal/agent/config"
-	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/dra/claim"
 	"github.com/weftnet/weft/internal/dra/ipamnet"
 	"github.com/weftnet/weft/internal/tenant"
@@ -37,20 +35,7 @@ func (d *Driver) networkConfig(ctx context.Context, namespace, name string) (str
 
 // isolation interprets the agent's namespace keys as weft-cni does.
 func isolation(cni config.CNI) (ipamnet.Isolation, error) {
-	keys := map[string]json.RawMessage{
-		"cniVersion": netconf.String("1.0.0"), "name": netconf.String("weft"), "type": netconf.String("weft-cni"),
-		"delegates": json.RawMessage(`[{"cniVersion":"1.0.0","name":"unused","type":"unused"}]`),
-	}
-	for _, key := range []string{"namespaceIsolation", "globalNamespaces"} {
-		if value, ok := cni.Conf[key]; ok {
-			keys[key] = value
-		}
-	}
-	data, err := json.Marshal(keys)
-	if err != nil {
-		return ipamnet.Isolation{}, err
-	}
-	conf, _, err := netconf.Parse(data)
+	conf, err := cni.Namespaces()
 	if err != nil {
 		return ipamnet.Isolation{}, err
 	}

@@ -58,7 +58,7 @@ func Cluster(ctx context.Context, api *rest.Client) (*Report, error) {
 	}
 	if !d.checkRemoval() { // the agents then report nothing
 		d.checkPlugins()
-		d.checkHostLinks()
+		d.checkHostLinks(ctx)
 		d.checkUplinks()
 		d.checkIPAM(ctx)
 	}

@@ -4,8 +4,11 @@
 package doctor
 
 import (
+	"context"
+	"errors"
 	"maps"
 	"slices"
+	"sync"
 
 	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/explain"
@@ -14,6 +17,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/hostlink"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/validate"
+	"github.com/weftnet/weft/internal/kube/nodereport"
 	"github.com/weftnet/weft/internal/rule"
 )
 
@@ -42,10 +46,10 @@ func (d *clusterDoctor) checkUplinks() {
 			if agent == nil {
 				continue
 			}
-			switch uplink, known := agent.Report.Uplink(network, bridge.Name); {
+			switch link, uplink, known := agent.Report.Uplink(network, planned.HostLink, bridge.Name); {
 			case uplink:
 				spans = true
-			case known && (planned.HostLink == "" || agent.Report.HostLinks[network] != ""): // otherwise no pod starts there
+			case known && (planned.HostLink == "" || link != ""): // otherwise no pod starts there
 				isolated = append(isolated, node.Name)
 			}
 		}
@@ -59,7 +63,14 @@ func (d *clusterDoctor) checkUplinks() {
 }
 
 // checkHostLinks compares the NADs that choose their link per node with the agents' reports.
-func (d *clusterDoctor) checkHostLinks() {
+func (d *clusterDoctor) checkHostLinks(ctx context.Context) {
+	remedy := sync.OnceValue(func() string {
+		const add = "add the link's name to the annotation"
+		if _, err := cluster.PlacementSince(ctx, d.api); errors.Is(err, cluster.ErrNoPlacement) {
+			return add + "; the Helm value placement.enabled=true keeps pods off nodes without the link"
+		}
+		return add + ", unless the network is not meant for those nodes"
+	})
 	for _, nad := range d.nads {
 		if nad.Meta.Annotations[hostlink.Annotation] == "" {
 			continue
@@ -67,13 +78,17 @@ func (d *clusterDoctor) checkHostLinks() {
 		network := nad.Meta.Namespace + "/" + nad.Meta.Name
 		var found, lacking, unknown []string
 		for _, node := range d.nodes {
-			switch agent := d.agents[node.Name]; {
-			case agent == nil || agent.Report == nil || agent.Report.HostLinks == nil:
+			var report *nodereport.Report
+			if agent := d.agents[node.Name]; agent != nil {
+				report = agent.Report
+			}
+			switch link, known := report.HostLink(network, nad.Meta.Annotations[hostlink.Annotation]); {
+			case !known:
 				unknown = append(unknown, node.Name)
-			case agent.Report.HostLinks[network] == "":
+			case link == "":
 				lacking = append(lacking, node.Name)
 			default:
-				found = append(found, agent.Report.HostLinks[network]+" on "+node.Name)
+				found = append(found, link+" on "+node.Name)
 			}
 		}
 		if len(unknown) > 0 {
@@ -84,8 +99,7 @@ func (d *clusterDoctor) checkHostLinks() {
 		}
 		if len(lacking) > 0 {
 			result := faultIf(len(found)+len(unknown) == 0 || d.podWaits(lacking, []string{network})) // the network may be meant for other nodes
-			d.addAt(result, linksCheck, "NetworkAttachmentDefinition "+network, "annotation "+hostlink.Annotation, "matches no link, or several, on "+output.Some(lacking),
-				"add the link's name to the annotation; the Helm value placement.enabled=true keeps pods off nodes without the link")
+			d.addAt(result, linksCheck, "NetworkAttachmentDefinition "+network, "annotation "+hostlink.Annotation, "matches no link, or several, on "+output.Some(lacking), remedy())
 		}
 	}
 }

@@ -65,6 +65,9 @@ func FromCluster(ctx context.Context, api *rest.Client, namespace, name, conf, b
 		ex.explainLeases(ctx)
 		ex.nameMaster(ctx, api)
 	}
+	if ex.State == waiting {
+		ex.checkPlacement(ctx, api, planned)
+	}
 	if ex.running {
 		ex.checkRunning(ctx, api, planned)
 	} else if len(planned.Pods) == 0 {

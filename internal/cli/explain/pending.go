@@ -17,19 +17,8 @@ import (
 // notScheduled explains the scheduler's message for a pod, and names the part that its networks added.
 func notScheduled(pod *corev1.Pod, message string) *Failure {
 	f := &Failure{Cause: cause.NotScheduled, Message: message, Remedy: "fix the cause that the scheduler reports; for claims, weft get devices shows which devices are free"}
-	affinity := pod.Spec.Affinity
-	if !strings.Contains(message, "affinity") || affinity == nil || affinity.NodeAffinity == nil || affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution == nil {
-		return f
-	}
-	var labels []string
-	for _, term := range affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms {
-		for _, r := range term.MatchExpressions {
-			if strings.HasPrefix(r.Key, hostlink.LabelPrefix) && !slices.Contains(labels, r.Key) {
-				labels = append(labels, r.Key)
-			}
-		}
-	}
-	if len(labels) == 0 {
+	labels := hostLinkLabels(pod)
+	if !strings.Contains(message, "affinity") || len(labels) == 0 {
 		return f
 	}
 	f.Message += " The pod runs only on a node that has the host links of its networks, as the labels " + strings.Join(labels, ", ") + " show."
@@ -38,4 +27,20 @@ func notScheduled(pod *corev1.Pod, message string) *Failure {
 		f.Remedy += "; a DaemonSet creates a pod for every node, so otherwise give it a nodeSelector with those labels and the value \"true\""
 	}
 	return f
+}
+
+// hostLinkLabels returns the host-link labels in a pod's required node affinity.
+func hostLinkLabels(pod *corev1.Pod) (labels []string) {
+	affinity := pod.Spec.Affinity
+	if affinity == nil || affinity.NodeAffinity == nil || affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution == nil {
+		return nil
+	}
+	for _, term := range affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms {
+		for _, r := range term.MatchExpressions {
+			if strings.HasPrefix(r.Key, hostlink.LabelPrefix) && !slices.Contains(labels, r.Key) {
+				labels = append(labels, r.Key)
+			}
+		}
+	}
+	return labels
 }

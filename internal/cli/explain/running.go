@@ -31,6 +31,7 @@ import (
 type nad struct {
 	get.Network
 	planned plan.NAD
+	created time.Time
 	edited  time.Time // no earlier than the last change of its spec
 }
 
@@ -39,7 +40,8 @@ func newNAD(o rest.Object) nad {
 	n.planned = plan.NewNAD(n.Config, o.Meta.Annotations)
 	var object struct{ Metadata metav1.ObjectMeta }
 	_ = json.Unmarshal(o.Raw, &object) // the time is then unknown
-	n.edited = object.Metadata.CreationTimestamp.Time
+	n.created = object.Metadata.CreationTimestamp.Time
+	n.edited = n.created
 	for _, m := range object.Metadata.ManagedFields {
 		if object.Metadata.Generation > 1 && m.Time != nil && m.Time.After(n.edited) && m.FieldsV1 != nil && strings.Contains(m.FieldsV1.String(), `"f:spec"`) {
 			n.edited = m.Time.Time
@@ -93,7 +95,7 @@ func (ex *examination) checkLinks(addresses []get.Address) {
 		case known:
 			ex.Warnings = append(ex.Warnings, fmt.Sprintf("network %s: the node's bridge %s has no uplink, so it reaches no other node; "+
 				"unless the network is local to each node, run there: ip link set LINK master %[2]s%s",
-				e.Name, cmp.Or(ex.agent.Report.HostLinks[e.Name], bridge.Name), rule.BridgeWithoutUplink.Suffix()))
+				e.Name, bridge.Name, rule.BridgeWithoutUplink.Suffix()))
 		default:
 			ex.Unseen = append(ex.Unseen, "whether the node's bridge "+bridge.Name+" has an uplink; weft doctor --cluster shows it")
 		}
@@ -104,7 +106,9 @@ func (ex *examination) checkLinks(addresses []get.Address) {
 func (ex *examination) bridge(network string) (bridge validate.Bridge, uplink, known bool) {
 	bridge = validate.BridgeOf(ex.nads[network].planned)
 	if ex.agent != nil {
-		uplink, known = ex.agent.Report.Uplink(network, bridge.Name)
+		var link string
+		link, uplink, known = ex.agent.Report.Uplink(network, ex.nads[network].planned.HostLink, bridge.Name)
+		bridge.Name = cmp.Or(link, bridge.Name)
 	}
 	return bridge, uplink, known
 }

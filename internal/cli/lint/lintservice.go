@@ -5,12 +5,16 @@ package lint
 
 import (
 	"cmp"
+	"fmt"
 	"strings"
 
+	"go.yaml.in/yaml/v3"
 	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
+	"github.com/weftnet/weft/internal/cni/validate"
 	"github.com/weftnet/weft/internal/kube/service"
 	"github.com/weftnet/weft/internal/rule"
 )
@@ -29,13 +33,8 @@ func newNetworkService(o manifests.Object, namespace string) *networkService {
 	}
 	meta, s := child(o.Node, "metadata"), &networkService{source: o}
 	s.Namespace, s.Name = cmp.Or(scalar(child(meta, "namespace")), namespace, "default"), scalar(child(meta, "name"))
-	s.Annotations, s.Spec.Selector = map[string]string{}, map[string]string{}
-	for key, value := range pairs(child(meta, "annotations")) {
-		s.Annotations[key.Value] = scalar(value)
-	}
-	for key, value := range pairs(child(o.Node, "spec", "selector")) {
-		s.Spec.Selector[key.Value] = scalar(value)
-	}
+	s.Labels, s.Annotations = stringMap(child(meta, "labels")), stringMap(child(meta, "annotations"))
+	s.Spec.Selector, s.Spec.ClusterIP = stringMap(child(o.Node, "spec", "selector")), scalar(child(o.Node, "spec", "clusterIP"))
 	if s.Spec.Type = corev1.ServiceType(scalar(child(o.Node, "spec", "type"))); !service.Annotated(&s.Service) {
 		return nil
 	}
@@ -44,19 +43,54 @@ func newNetworkService(o manifests.Object, namespace string) *networkService {
 
 func (s *networkService) object() string { return "Service " + s.Namespace + "/" + s.Name }
 
+func stringMap(n *yaml.Node) map[string]string {
+	all := map[string]string{}
+	for key, value := range pairs(n) {
+		all[key.Value] = scalar(value)
+	}
+	return all
+}
+
+// noteSlice remembers an EndpointSlice that Kubernetes wrote for a Service's selector.
+func (w *World) noteSlice(o manifests.Object) {
+	if o.Kind != "EndpointSlice" {
+		return
+	}
+	meta, slice := child(o.Node, "metadata"), &discoveryv1.EndpointSlice{}
+	slice.Labels = stringMap(child(meta, "labels"))
+	if endpoints := child(o.Node, "endpoints"); endpoints != nil && len(endpoints.Content) > 0 {
+		if slice.Endpoints = []discoveryv1.Endpoint{{}}; child(endpoints.Content[0], "targetRef") != nil {
+			slice.Endpoints[0].TargetRef = &corev1.ObjectReference{}
+		}
+	}
+	if service.FromSelector(slice) {
+		namespace := cmp.Or(scalar(child(meta, "namespace")), w.Set.Namespace, "default")
+		w.selectorSlices[namespace+"/"+slice.Labels[discoveryv1.LabelServiceName]] = scalar(child(meta, "name"))
+	}
+}
+
 func (w *World) checkServices() (found []Finding) {
 	for _, s := range w.services {
-		var f rule.Finding
-		if binding, err := service.Parse(&s.Service); err != nil {
+		add := func(id rule.ID, err error) {
+			if err == nil {
+				return
+			}
 			field, text, _ := strings.Cut(err.Error(), ": ")
-			f = rule.InvalidService.At(s.object(), field, text)
-		} else if !w.Set.NAD(plan.NADRef(binding.Network)).Found {
-			f = rule.MissingNetwork.At(s.object(), "annotation "+service.NetworkAnnotation, "NetworkAttachmentDefinition "+binding.Network.String()+" does not exist")
-		} else {
+			line := fieldLine(s.source.Node, strings.Replace(field, "annotation ", "metadata.annotations.", 1))
+			found = append(found, newFinding(id.At(s.object(), field, text), &Source{File: s.source.Place.File, Line: s.source.Offset + line}))
+		}
+		binding, err := service.Parse(&s.Service)
+		if add(rule.InvalidService, err); err != nil {
 			continue
 		}
-		line := fieldLine(s.source.Node, strings.Replace(f.Field, "annotation ", "metadata.annotations.", 1))
-		found = append(found, newFinding(f, &Source{File: s.source.Place.File, Line: s.source.Offset + line}))
+		nad := w.Set.NAD(plan.NADRef(binding.Network))
+		if !nad.Found {
+			add(rule.MissingNetwork, fmt.Errorf("annotation %s: NetworkAttachmentDefinition %s does not exist", service.NetworkAnnotation, binding.Network))
+		}
+		add(rule.UnreachableClusterIP, service.Unreachable(&s.Service, validate.HidingPlugin(nad.Config)))
+		if slice, ok := w.selectorSlices[s.Namespace+"/"+s.Name]; ok {
+			add(rule.LeftoverEndpoints, service.Leftover(slice))
+		}
 	}
 	return found
 }

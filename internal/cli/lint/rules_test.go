@@ -73,21 +73,26 @@ func TestEveryRuleIsReportedUnderItsID(t *testing.T) {
 	noIPv6 := func(link string) string { return `"tuning","sysctl":{"net.ipv6.conf.` + link + `.disable_ipv6":"1"}` }
 	far, both := macvlan("far", "weft-ipam", `,"range":"10.1.0.0/24"`+wide), podDoc("p", `},{"name":"far"`)
 	class := "---\n{apiVersion: resource.k8s.io/v1, kind: DeviceClass, metadata: {name: vf}, spec: {selectors: [{cel: {expression: 'device.driver == \"networkdriver.cilium.io\"'}}]}}\n"
-	service := "---\n{apiVersion: v1, kind: Service, metadata: {name: s, annotations: {k8s.v1.cni.cncf.io/service-network: lan, weftnet.github.io/selector: app=db}}}\n"
+	service := "---\n{apiVersion: v1, kind: Service, metadata: {name: s, annotations: {k8s.v1.cni.cncf.io/service-network: lan, weftnet.github.io/selector: app=db}}, spec: {clusterIP: None}}\n"
+	selected := "---\n{apiVersion: discovery.k8s.io/v1, kind: EndpointSlice, endpoints: [{addresses: [10.244.0.2]}], " +
+		"metadata: {name: s-1, labels: {kubernetes.io/service-name: s, endpointslice.kubernetes.io/managed-by: endpointslice-controller.k8s.io}}}\n"
 	tests := map[rule.ID][]string{
 		"invalid-service": {
 			lan + edit(service, "app=db", "'app: db'"), lan + edit(service, "app=db", "''"), lan + edit(service, "network: lan", "network: a/b/c"),
-			lan + edit(service, "service-network", "x"), lan + edit(service, "}}}", "}}, spec: {selector: {app: db}}}"),
+			lan + edit(service, "service-network", "x"), lan + edit(service, "None", "None, selector: {app: db}"),
+			lan + edit(service, "app=db", "'"+strings.Repeat("a=b,", 1024)+"a'"),
 		},
-		"invalid-manifest":      {"---\n{apiVersion: v1, kind: Pod}\n", edit(lan, "lan", "Lan"), lan + podDoc("P", "")},
-		"invalid-cni-config":    {fmt.Sprintf(conf, `"confDir":"x"`)},
-		"invalid-network":       {nadDoc("lan", `"plugins":[]`), annotate(lan, "weftnet.github.io/host-link: 10.0.0.0/33"), annotate(nadDoc("lan", `"type":"ptp"`), "weftnet.github.io/host-link: eth1")},
-		"invalid-ipam":          {edit(lan, "/24", "/33"), macvlan("lan", "weft-ipam", subnet+`,"exclude":["10.0.0.0/24"]`)},
-		"invalid-annotation":    {lan + podDoc("p", `,"mac":"x"`)},
-		"missing-network":       {pod, service},
-		"forbidden-network":     {annotate(lan, "weftnet.github.io/forbidden-requests: ips") + podDoc("p", ip), annotate(lan, "weftnet.github.io/allowed-namespaces: x") + templateDoc(one, "", "ipamNetwork: lan")},
-		"missing-device":        {annotate(nadDoc("lan", `"type":"sriov"`), "k8s.v1.cni.cncf.io/resourceName: a/b") + pod},
-		"invalid-driver-config": {fmt.Sprintf(nodeConfig, "driverName: _")},
+		"unreachable-cluster-ip": {lan + edit(service, "clusterIP: None", ""), lan + edit(service, "clusterIP: None", "type: NodePort")},
+		"leftover-endpoints":     {lan + selected + service},
+		"invalid-manifest":       {"---\n{apiVersion: v1, kind: Pod}\n", edit(lan, "lan", "Lan"), lan + podDoc("P", "")},
+		"invalid-cni-config":     {fmt.Sprintf(conf, `"confDir":"x"`)},
+		"invalid-network":        {nadDoc("lan", `"plugins":[]`), annotate(lan, "weftnet.github.io/host-link: 10.0.0.0/33"), annotate(nadDoc("lan", `"type":"ptp"`), "weftnet.github.io/host-link: eth1")},
+		"invalid-ipam":           {edit(lan, "/24", "/33"), macvlan("lan", "weft-ipam", subnet+`,"exclude":["10.0.0.0/24"]`)},
+		"invalid-annotation":     {lan + podDoc("p", `,"mac":"x"`)},
+		"missing-network":        {pod, service},
+		"forbidden-network":      {annotate(lan, "weftnet.github.io/forbidden-requests: ips") + podDoc("p", ip), annotate(lan, "weftnet.github.io/allowed-namespaces: x") + templateDoc(one, "", "ipamNetwork: lan")},
+		"missing-device":         {annotate(nadDoc("lan", `"type":"sriov"`), "k8s.v1.cni.cncf.io/resourceName: a/b") + pod},
+		"invalid-driver-config":  {fmt.Sprintf(nodeConfig, "driverName: _")},
 		"invalid-claim-parameters": {
 			templateDoc(one, "", "vlan: 5000"), templateDoc(one, "", "vlan: .nan"),
 			class + macvlan("lan", "weft-ipam", subnet+`,"sticky":true`) + templateDoc(one, "", "ipamNetwork: lan"),
@@ -98,7 +103,7 @@ func TestEveryRuleIsReportedUnderItsID(t *testing.T) {
 		"misplaced-key":           {edit(lan, `"master"`, `"routes":[],"master"`), edit(lan, `"master"`, `"network_name":"a","master"`)},
 		"unusable-ignore":         {annotate(lan, rule.IgnoreAnnotation+": nonsense"), lan + edit(deploymentDoc("", ""), "{name: d}", "{name: d, annotations: {"+rule.IgnoreAnnotation+": invalid-ipam}}")},
 		"questionable-cni-config": {fmt.Sprintf(conf, `"colour":1`)},
-		"questionable-network":    {edit(lan, `"master"`, `"plugins":[],"master"`), edit(lan, `"eth1"`, "1")},
+		"questionable-network":    {annotate(lan, "weftnet.github.io/allowed-namespaces: '*'"), annotate(lan, "weftnet.github.io/allowed-namespaces: 'default,team-*'"), edit(lan, `"master"`, `"plugins":[],"master"`), edit(lan, `"eth1"`, "1")},
 		"questionable-ipam": {
 			macvlan("lan", "weft-ipam", subnet+`,"colour":1`), macvlan("lan", "whereabouts", subnet+`,"exclude":["10.0.0.0/24"]`),
 			macvlan("lan", "static", `,"addresses":[{"address":"10.0.0.2/24","gateway":"10.9.0.1"}]`),
@@ -185,6 +190,7 @@ func TestEveryRuleIsReportedUnderItsID(t *testing.T) {
 		annotate(macvlan("lan", "weft-ipam", gateway+route), rule.IgnoreAnnotation+": second-default-route") + pod,
 		macvlan("lan", "weft-ipam", subnet+edit(wide, "}", `,"table":7}`)) + far + both, far + edit(both, "lan", "far"),
 		chain(subnet, noIPv6("all")) + pod, chain(subnet, noIPv6("IFNAME")) + running(pod, "fd01::2"), chain(`,"range":"fd00::/64"`, noIPv6("default")),
+		bridge(`"subnet":"10.0.0.0/24"`) + edit(service, "clusterIP: None", ""), lan + edit(selected, "name: s,", "name: other,") + service,
 		lan + service, annotate(lan, "weftnet.github.io/host-link: 'ens1, enp*, 10.0.0.0/24'") + pod,
 		lan + deploymentDoc("strategy: {type: Recreate},", ip+mac),
 		lan + deploymentDoc("strategy: {rollingUpdate: {maxSurge: 0}},", ip),

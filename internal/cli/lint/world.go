@@ -40,6 +40,8 @@ type World struct {
 	services      []*networkService
 	skipped       map[string]int // see Report.Skipped
 
+	selectorSlices map[string]string // a slice for which service.FromSelector holds, by its Service's namespace/name
+
 	conf   *netconf.Conf // the first valid entry of own, or placeholderConf
 	unread error         // errors from reading files in directories
 	unseen []string      // assumptions made for missing configuration
@@ -116,7 +118,7 @@ func (w *World) readConf(conf string) error {
 func newWorld() *World {
 	w := &World{
 		text: map[string][]byte{}, lineStarts: map[string][]int{}, subjects: map[string]subject{},
-		skipped: map[string]int{}, workloads: map[string]workload{}, ignores: map[string]string{},
+		skipped: map[string]int{}, workloads: map[string]workload{}, ignores: map[string]string{}, selectorSlices: map[string]string{},
 	}
 	w.Set = &manifests.Set{Visit: w.visit, Inspect: func(p manifests.Problem) {
 		if w.stored {
@@ -168,6 +170,7 @@ func (w *World) visit(o manifests.Object) {
 		d := newDriverObject(o, w.Set.Namespace)
 		object, w.driverObjects = d.object(), append(w.driverObjects, d)
 	default:
+		w.noteSlice(o)
 		w.found = append(w.found, checkKind(o)...)
 		w.skipped[o.Kind]++
 		return

@@ -28,7 +28,7 @@ func (c *check) blame(ctx context.Context) {
 	for _, m := range isolated {
 		uplink, known := false, false
 		if agent := agents[m.Name]; agent != nil {
-			uplink, known = agent.Report.Uplink(network, c.bridge)
+			_, uplink, known = agent.Report.Uplink(network, c.hostLink, c.bridge)
 		}
 		switch f := explain.LinkFailure(ctx, c.api, m.seen, network, device); {
 		case f != nil:

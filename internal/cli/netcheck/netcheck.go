@@ -57,6 +57,7 @@ type check struct {
 	pools    *get.PoolList
 	resource string   // the NAD's resourceName
 	bridge   string   // if the network needs one with an uplink
+	hostLink string   // the NAD's annotation
 	gateways []string // those that the NAD names
 	members  []*member
 }

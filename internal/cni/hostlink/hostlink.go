@@ -21,7 +21,7 @@ import (
 // Annotation of a NAD: a comma-separated list of link names, patterns and subnets.
 const Annotation = "weftnet.github.io/host-link"
 
-// LabelPrefix starts the keys of the node labels that Label returns.
+// LabelPrefix starts the keys of the node labels that Label and SharedLabel return.
 const LabelPrefix = "host-link.weftnet.github.io/"
 
 // Label returns the key of the label that marks the nodes on which a NAD's link exists.
@@ -29,11 +29,19 @@ func Label(namespace, name string) string {
 	const maxName = 63
 	key := namespace + "." + name
 	if len(key) > maxName {
-		sum := fnv.New64a()
-		sum.Write([]byte(key))
-		key = fmt.Sprintf("%.46s-%016x", key, sum.Sum64())
+		key = fmt.Sprintf("%.46s-%s", key, hash(key))
 	}
 	return LabelPrefix + key
+}
+
+// SharedLabel is like Label, for all NADs whose annotation has that value. It is short and has no dot,
+// so it differs from every result of Label.
+func SharedLabel(annotation string) string { return LabelPrefix + "shared-" + hash(annotation) }
+
+func hash(text string) string {
+	sum := fnv.New64a()
+	sum.Write([]byte(text))
+	return fmt.Sprintf("%016x", sum.Sum64())
 }
 
 // Link is a link of a node. Its JSON is part of the planner protocol.

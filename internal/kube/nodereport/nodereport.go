@@ -50,14 +50,27 @@ type Report struct {
 	// IPAM lists the values of ipam.type that the agent serves, and IPAMOrder is its ipam.order.
 	IPAM      []string `json:"ipam,omitempty"`
 	IPAMOrder string   `json:"ipamOrder,omitempty"`
-	// HostLinks has the link that each NAD's host-link annotation selects on the node, by namespace/name.
-	// It is nil if that is unknown, and omits NADs without a match.
+	// Links has the link that each value of the host-link annotation selects on the node, or "" for none.
+	// It is nil if that is unknown. Read it with HostLink.
+	Links map[string]string `json:"links,omitzero"`
+	// HostLinks is the form that 0.3.0 reads and writes: by the namespace/name of each NAD with a match. It
+	// is nil if that is unknown, or if it would be large.
 	HostLinks map[string]string `json:"hostLinks,omitzero"`
+	// Namespaces is nil if the agent does not attach the node's networks, or is of 0.3.0 or older.
+	Namespaces *Namespaces `json:"namespaces,omitempty"`
 	// Bridges says for each bridge of the node whether it has an uplink. It is nil if the agent does not
 	// check links.
 	Bridges map[string]bool `json:"bridges,omitzero"`
 	// DownLinks describes the host link that is down, and the remedy, for each network with pods on it.
 	DownLinks map[string]string `json:"downLinks,omitempty"`
+}
+
+// Namespaces holds the settings that decide which NADs the pods of a node can have.
+type Namespaces struct {
+	Multus          string   `json:"multus"`
+	DefaultNetworks []string `json:"defaultNetworks,omitempty"` // in the namespace Multus
+	Isolated        bool     `json:"isolated,omitempty"`
+	Global          []string `json:"global,omitempty"` // exempt from isolation
 }
 
 // Parse returns the report in a pod's annotations, or nil if there is no valid one.
@@ -74,13 +87,27 @@ func (r *Report) Lacks(plugin string) bool {
 	return r != nil && len(r.Plugins) > 0 && !slices.Contains(r.Plugins, plugin) && !slices.Contains(r.OtherPlugins, plugin)
 }
 
-// Uplink reports whether a network's bridge exists on the node and has an uplink, if that is known.
-// bridge is the name in the NAD. r may be nil.
-func (r *Report) Uplink(network, bridge string) (uplink, known bool) {
-	if r == nil || r.Bridges == nil || bridge == "" {
-		return false, false
+// HostLink returns the link that a NAD's host-link annotation selects on the node, or "" for none. It is
+// not known until the agent has seen the annotation. network is namespace/name. r may be nil.
+func (r *Report) HostLink(network, annotation string) (link string, known bool) {
+	switch {
+	case r == nil:
+		return "", false
+	case r.Links == nil:
+		return r.HostLinks[network], r.HostLinks != nil
 	}
-	return r.Bridges[cmp.Or(r.HostLinks[network], bridge)], true
+	link, known = r.Links[annotation]
+	return link, known
+}
+
+// Uplink reports whether a network's bridge exists on the node and has an uplink, if that is known. bridge
+// is the name in the NAD, and link replaces it if the host-link annotation selects one. r may be nil.
+func (r *Report) Uplink(network, annotation, bridge string) (link string, uplink, known bool) {
+	if r == nil || r.Bridges == nil || bridge == "" {
+		return "", false, false
+	}
+	link, _ = r.HostLink(network, annotation)
+	return link, r.Bridges[cmp.Or(link, bridge)], true
 }
 
 // InspectCNI adds the plugins in binDir, and a problem if the container runtime

@@ -3,7 +3,7 @@
 
 // Package service parses the annotations that put a Service on a secondary network.
 //
-// The operator and lint share it, so that they reject the same Services.
+// The operator and lint share it, so that they reject and warn about the same Services.
 package service
 
 import (
@@ -22,6 +22,9 @@ const (
 	NetworkAnnotation  = "k8s.v1.cni.cncf.io/service-network"
 	SelectorAnnotation = "weftnet.github.io/selector"
 )
+
+// maxSelector bounds the cost of matching a pod.
+const maxSelector = 4096
 
 // Binding says which addresses are a Service's endpoints: those that the selected pods have on the NAD.
 type Binding struct {
@@ -43,7 +46,8 @@ func Parse(s *corev1.Service) (Binding, error) {
 	if !qualified {
 		namespace, name = s.Namespace, ref
 	}
-	selector, err := labels.Parse(pods)
+	var selector labels.Selector
+	var err error
 	switch {
 	case ref == "":
 		err = fmt.Errorf("annotation %s: is missing; set it to the NAD's name or namespace/name", NetworkAnnotation)
@@ -55,8 +59,12 @@ func Parse(s *corev1.Service) (Binding, error) {
 		err = fmt.Errorf("spec.selector: makes Kubernetes publish the pods' primary addresses; delete the Service and create it again with only the annotation %s", SelectorAnnotation)
 	case pods == "":
 		err = fmt.Errorf("annotation %s: is missing; set it to a label selector such as app=db", SelectorAnnotation)
-	case err != nil:
-		err = fmt.Errorf("annotation %s: %.100q is not a label selector such as app=db,tier!=test", SelectorAnnotation, pods)
+	case len(pods) > maxSelector:
+		err = fmt.Errorf("annotation %s: has %d bytes, at most %d are allowed; give the pods a common label", SelectorAnnotation, len(pods), maxSelector)
+	default:
+		if selector, err = labels.Parse(pods); err != nil {
+			err = fmt.Errorf("annotation %s: %.100q is not a label selector such as app=db,tier!=test", SelectorAnnotation, pods)
+		}
 	}
 	return Binding{types.NamespacedName{Namespace: namespace, Name: name}, selector}, err
 }

@@ -22,7 +22,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/fields"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	clientgo "k8s.io/client-go/kubernetes/scheme"
@@ -58,9 +57,9 @@ type Cache struct {
 
 	Nodes, CiliumNodes Kind[Node]
 	NADs               Kind[NAD]
-	Pods               Kind[corev1.Pod] // without Features.Services, only the agents
-	Services           Kind[corev1.Service]
-	Slices             Kind[discoveryv1.EndpointSlice] // only the operator's own
+	Pods               Kind[Pod] // without Features.Services, only the agents
+	Services           Kind[Service]
+	Slices             Kind[discoveryv1.EndpointSlice] // those of other managers have at most one endpoint
 	Leases             Kind[v1alpha1.AddressLease]
 	NodeConfigs        Kind[v2alpha1.CiliumNetworkDriverNodeConfig]
 	ClusterConfigs     Kind[v2alpha1.CiliumNetworkDriverClusterConfig]
@@ -81,11 +80,9 @@ func New(conn *rest.Config, f Features) (*Cache, error) {
 	c.Pods.object, c.Services.object, c.Slices.object = &corev1.Pod{}, &corev1.Service{}, &discoveryv1.EndpointSlice{}
 	c.Leases.object = &v1alpha1.AddressLease{}
 	c.NodeConfigs.object, c.ClusterConfigs.object = &v2alpha1.CiliumNetworkDriverNodeConfig{}, &v2alpha1.CiliumNetworkDriverClusterConfig{}
-	selectors := map[client.Object]ctrlcache.ByObject{
-		c.Slices.object: {Label: labels.SelectorFromSet(labels.Set{discoveryv1.LabelManagedBy: ManagedBy})},
-	}
-	if f.IPAM {
-		c.Nodes.object = &corev1.Node{} // for the taints
+	selectors := map[client.Object]ctrlcache.ByObject{}
+	if f.IPAM || f.Placement {
+		c.Nodes.object = &corev1.Node{} // for the taints and the capacity
 	}
 	if f.Services {
 		c.NADs.object = &unstructured.Unstructured{} // for spec.config

@@ -44,7 +44,7 @@ func (k Kind[T]) Watch(s *Subscription, changed func(old, now *T), indexes ...In
 	var err error
 	w.informer, err = c.informers.GetInformer(context.Background(), k.object, ctrlcache.BlockUntilSynced(false))
 	if err == nil && len(indexes) > 0 {
-		err = w.informer.AddIndexers(indexers(indexes))
+		err = w.informer.AddIndexers(newIndexers(w.informer, indexes))
 	}
 	if err == nil {
 		w.handler, err = w.informer.AddEventHandler(handler(changed))
@@ -108,16 +108,19 @@ func (s *Subscription) Close(ctx context.Context) {
 // A Store reads the cached objects of one kind. They are shared, and must not be modified.
 type Store[T any] struct{ indexer toolscache.Indexer }
 
-// An Index finds objects by keys. Its name must be unique for the kind.
+// An Index finds objects by keys. Components share the indexes of a kind that have the same name.
 type Index[T any] struct {
 	Name string
 	Keys func(*T) []string
 }
 
-func indexers[T any](indexes []Index[T]) toolscache.Indexers {
-	all := toolscache.Indexers{}
+// newIndexers returns the indexes that the informer lacks.
+func newIndexers[T any](informer ctrlcache.Informer, indexes []Index[T]) toolscache.Indexers {
+	all, existing := toolscache.Indexers{}, informer.(toolscache.SharedIndexInformer).GetIndexer().GetIndexers()
 	for _, index := range indexes {
-		all[index.Name] = func(object any) ([]string, error) { return index.Keys(object.(*T)), nil }
+		if existing[index.Name] == nil {
+			all[index.Name] = func(object any) ([]string, error) { return index.Keys(object.(*T)), nil }
+		}
 	}
 	return all
 }

@@ -10,12 +10,14 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/cni/hostlink"
+	"github.com/weftnet/weft/internal/kube/nodereport"
 	"github.com/weftnet/weft/internal/tenant"
 )
 
@@ -24,7 +26,7 @@ func TestTrim(t *testing.T) {
 	type set = map[string]string
 	const link = hostlink.LabelPrefix + "a"
 	labels := set{corev1.LabelTopologyZone: "z", link: "true", "app.kubernetes.io/name": "weft", "app.kubernetes.io/component": "agent"}
-	notes, rules := set{tenant.NamespacesAnnotation: "a"}, tenant.Rules{Limited: true, Namespaces: "a"}
+	notes, rules := set{tenant.NamespacesAnnotation: "a", nodereport.Annotation: `{"version": "v1"}`}, tenant.Rules{Limited: true, Namespaces: "a"}
 	kept := func(labels, annotations set) metav1.ObjectMeta {
 		return metav1.ObjectMeta{Namespace: "ns", Name: "a", UID: "u", ResourceVersion: "7", Labels: labels, Annotations: annotations}
 	}
@@ -44,6 +46,7 @@ func TestTrim(t *testing.T) {
 	nad.SetAnnotations(notes)
 	node := &corev1.Node{ObjectMeta: whole, Spec: corev1.NodeSpec{Taints: []corev1.Taint{{Key: corev1.TaintNodeOutOfService}}}}
 	pod := &corev1.Pod{ObjectMeta: whole, Spec: corev1.PodSpec{NodeName: "n1", ServiceAccountName: "weft-agent", Containers: []corev1.Container{{Image: "i"}}}}
+	scheduled := corev1.Pod{ObjectMeta: kept(labels, nil), Spec: corev1.PodSpec{NodeName: "n1"}}
 	for name, c := range map[string]struct {
 		features Features
 		in, want any
@@ -52,18 +55,23 @@ func TestTrim(t *testing.T) {
 		"node for IPAM":       {Features{IPAM: true}, node, &Node{ObjectMeta: kept(nil, nil), OutOfService: true}},
 		"node for Services":   {Features{Services: true}, metadata(NodeKind), &Node{ObjectMeta: kept(set{corev1.LabelTopologyZone: "z", link: "true"}, nil)}},
 		"NAD for placement":   {Features{Placement: true}, applied, &NAD{ObjectMeta: kept(nil, notes), Rules: rules}},
-		"NAD for Services":    {Features{Services: true}, nad, &NAD{ObjectMeta: kept(nil, nil), Rules: rules, Subnets: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")}}},
+		"NAD for Services":    {Features{Services: true}, nad, &NAD{ObjectMeta: kept(nil, nil), Rules: rules, IPAM: "weft-ipam", Subnets: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")}}},
 		"agent": {
 			Features{Placement: true, Namespace: "ns"},
 			pod,
-			&corev1.Pod{ObjectMeta: kept(labels, notes), Spec: corev1.PodSpec{NodeName: "n1", ServiceAccountName: "weft-agent"}},
+			&Pod{Pod: scheduled, Report: &nodereport.Report{Version: "v1"}},
 		},
 		"agent's labels in another namespace": {
 			Features{Placement: true, Services: true, Namespace: "kube-system"},
 			pod,
-			&corev1.Pod{ObjectMeta: kept(labels, nil), Spec: corev1.PodSpec{NodeName: "n1"}},
+			&Pod{Pod: scheduled},
 		},
-		"ordinary Service": {Features{Services: true}, &corev1.Service{ObjectMeta: whole}, &corev1.Service{ObjectMeta: kept(nil, nil)}},
+		"ordinary Service": {Features{Services: true}, &corev1.Service{ObjectMeta: whole}, &Service{Service: corev1.Service{ObjectMeta: kept(nil, nil)}}},
+		"another manager's slice": {
+			Features{Services: true},
+			&discoveryv1.EndpointSlice{ObjectMeta: whole, Endpoints: []discoveryv1.Endpoint{{}}},
+			&discoveryv1.EndpointSlice{ObjectMeta: kept(nil, nil)},
+		},
 		"node config": {
 			Features{NetworkDriver: true},
 			&v2alpha1.CiliumNetworkDriverNodeConfig{ObjectMeta: whole},

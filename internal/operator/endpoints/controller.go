@@ -6,17 +6,22 @@
 // It gives Kubernetes' own reconciler copies of the selected pods whose IPs are those on the network.
 // Only the leader writes, and only after the cache has synced. While no operator runs, the slices go
 // stale but keep working.
+//
+// All namespaces share the event handlers, so these only queue tasks. The namespaces take turns at the
+// workers.
 package endpoints
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
+	"reflect"
 	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/client-go/kubernetes"
@@ -55,11 +60,12 @@ type Controller struct {
 	recorder   record.EventRecorder
 	tracker    *sliceutil.EndpointSliceTracker
 	reconciler *endpointslice.Reconciler
-	queue      workqueue.TypedRateLimitingInterface[toolscache.ObjectName]
-	warned     sync.Map // the last warning of each Service, by toolscache.ObjectName
+	queue      workqueue.TypedRateLimitingInterface[task]
+	selectors  *selectorIndex
+	warned     sync.Map // the texts of the last warnings of each Service, by toolscache.ObjectName
 
-	services cache.Store[corev1.Service]
-	pods     cache.Store[corev1.Pod]
+	services cache.Store[cache.Service]
+	pods     cache.Store[cache.Pod]
 	slices   cache.Store[discoveryv1.EndpointSlice]
 	nads     cache.Store[cache.NAD]
 	leases   cache.Store[v1alpha1.AddressLease] // only with Config.Leases
@@ -70,15 +76,15 @@ func New(cfg Config) *Controller {
 	s := cfg.Cache.Subscribe("Services, pods and networks; check the ClusterRole weft-operator-services")
 	c := &Controller{
 		Subscription: s, cfg: cfg, events: record.NewBroadcaster(), tracker: sliceutil.NewEndpointSliceTracker(),
-		queue: workqueue.NewTypedRateLimitingQueue(workqueue.NewTypedItemExponentialFailureRateLimiter[toolscache.ObjectName](firstRetry, lastRetry)),
+		queue: newQueue(), selectors: newSelectorIndex(),
 	}
 	c.recorder = c.events.NewRecorder(scheme.Scheme, corev1.EventSource{Component: "weft-operator"})
-	c.services = cfg.Cache.Services.Watch(s, c.serviceChanged, annotatedByNamespace, byNetwork)
-	c.pods = cfg.Cache.Pods.Watch(s, c.podChanged)
-	c.slices = cfg.Cache.Slices.Watch(s, c.sliceChanged, byService)
+	c.services = cfg.Cache.Services.Watch(s, c.serviceChanged, byNetwork)
+	c.pods = cfg.Cache.Pods.Watch(s, c.podChanged, cache.AgentsByNode, attachedByNode)
+	c.slices = cfg.Cache.Slices.Watch(s, c.sliceChanged, byService, slicesByAddress)
 	c.nads = cfg.Cache.NADs.Watch(s, c.networkChanged)
 	if cfg.Leases {
-		c.leases = cfg.Cache.Leases.Watch(s, c.leaseChanged, byPodUID)
+		c.leases = cfg.Cache.Leases.Watch(s, c.leaseChanged, byPodUID, leasesByAddress)
 	}
 	// Nodes need no handler: a Service is retried while one of its pods' nodes is missing.
 	nodes := nodeLister{cfg.Cache.Nodes.Watch(s, nil)}
@@ -89,21 +95,29 @@ func New(cfg Config) *Controller {
 
 // Indexes of the cached objects.
 var (
-	annotatedByNamespace = cache.Index[corev1.Service]{Name: "annotated", Keys: func(s *corev1.Service) []string {
-		if !service.Annotated(s) {
+	byNetwork = cache.Index[cache.Service]{Name: "network", Keys: func(s *cache.Service) []string {
+		if s.Binding == nil {
 			return nil
 		}
-		return []string{s.Namespace}
+		return []string{s.Binding.Network.String()}
 	}}
-	byNetwork = cache.Index[corev1.Service]{Name: "network", Keys: func(s *corev1.Service) []string {
-		binding, err := service.Parse(s)
-		if err != nil {
+	attachedByNode = cache.Index[cache.Pod]{Name: "attached", Keys: func(p *cache.Pod) []string {
+		if p.Addresses == nil {
 			return nil
 		}
-		return []string{binding.Network.String()}
+		return []string{p.Spec.NodeName}
 	}}
 	byService = cache.Index[discoveryv1.EndpointSlice]{Name: "service", Keys: func(s *discoveryv1.EndpointSlice) []string {
 		return []string{serviceOf(s).String()}
+	}}
+	slicesByAddress = cache.Index[discoveryv1.EndpointSlice]{Name: "address", Keys: func(s *discoveryv1.EndpointSlice) (addresses []string) {
+		for _, e := range s.Endpoints {
+			addresses = append(addresses, e.Addresses...)
+		}
+		return addresses
+	}}
+	leasesByAddress = cache.Index[v1alpha1.AddressLease]{Name: "address", Keys: func(l *v1alpha1.AddressLease) []string {
+		return []string{l.Spec.Address}
 	}}
 	byPodUID = cache.Index[v1alpha1.AddressLease]{Name: "pod", Keys: func(l *v1alpha1.AddressLease) (uids []string) {
 		for _, h := range l.Spec.Holders {
@@ -131,52 +145,69 @@ func (l nodeLister) Get(name string) (*corev1.Node, error) {
 // List implements corelisters.NodeLister. The reconciler does not call it.
 func (nodeLister) List(labels.Selector) ([]*corev1.Node, error) { return nil, errors.ErrUnsupported }
 
-func (c *Controller) serviceChanged(old, now *corev1.Service) {
-	for _, s := range []*corev1.Service{old, now} {
-		if s != nil && service.Annotated(s) {
-			c.queue.Add(toolscache.MetaObjectToName(s))
+func (c *Controller) queueService(name toolscache.ObjectName) { c.queue.Add(task{ObjectName: name}) }
+
+// queuePod queues the search for the Services that select a pod, which may be nil.
+func (c *Controller) queuePod(pod *cache.Pod) {
+	if pod != nil && pod.Spec.NodeName != "" && c.selectors.has(pod.Namespace) {
+		c.queue.Add(task{ObjectName: toolscache.ObjectName{Namespace: pod.Namespace}, pod: pod})
+	}
+}
+
+func (c *Controller) serviceChanged(old, now *cache.Service) {
+	c.selectors.replace(old, now)
+	for _, s := range []*cache.Service{old, now} {
+		if annotated(s) {
+			c.queueService(toolscache.MetaObjectToName(s))
 		}
 	}
 }
 
-func (c *Controller) podChanged(old, now *corev1.Pod) {
+func annotated(s *cache.Service) bool { return s != nil && (s.Binding != nil || s.Invalid != nil) }
+
+func (c *Controller) podChanged(old, now *cache.Pod) {
 	if old != nil && now != nil {
 		unversioned := *old
 		unversioned.ResourceVersion = now.ResourceVersion
-		if equality.Semantic.DeepEqual(&unversioned, now) {
+		if reflect.DeepEqual(&unversioned, now) {
 			return
 		}
 	}
-	for _, pod := range []*corev1.Pod{old, now} {
-		if pod == nil || pod.Spec.NodeName == "" {
-			continue
-		}
-		for _, s := range c.services.Find(annotatedByNamespace, pod.Namespace) {
-			if binding, err := service.Parse(s); err == nil && binding.Selector.Matches(labels.Set(pod.Labels)) {
-				c.queue.Add(toolscache.MetaObjectToName(s))
-			}
+	c.queuePod(now)
+	if old != nil && (now == nil || now.Spec.NodeName == "" || !maps.Equal(old.Labels, now.Labels)) {
+		c.queuePod(old)
+	}
+	if now != nil && now.Report != nil && (old == nil || old.Report == nil) { // the node's settings are now known
+		for _, pod := range c.pods.Find(attachedByNode, now.Spec.NodeName) {
+			c.queuePod(pod)
 		}
 	}
 }
 
-// sliceChanged repairs changes by others, and removes the slices of a Service that lost its annotations
-// while no operator ran.
+// sliceChanged repairs changes by others, removes the slices of a Service that lost its annotations
+// while no operator ran, and notices those that a selector left.
 func (c *Controller) sliceChanged(old, now *discoveryv1.EndpointSlice) {
 	switch {
-	case now == nil && old != nil && !c.tracker.HandleDeletion(old):
-		c.queue.Add(serviceOf(old))
-	case now != nil && c.tracker.ShouldSync(now):
-		c.queue.Add(serviceOf(now))
+	case own(old) && !own(now) && !c.tracker.HandleDeletion(old):
+		c.queueService(serviceOf(old))
+	case own(now) && c.tracker.ShouldSync(now):
+		c.queueService(serviceOf(now))
 	}
+	for _, slice := range []*discoveryv1.EndpointSlice{old, now} {
+		if slice != nil && service.FromSelector(slice) && annotated(c.services.Get(serviceOf(slice).String())) {
+			c.queueService(serviceOf(slice))
+		}
+	}
+}
+
+func own(slice *discoveryv1.EndpointSlice) bool {
+	return slice != nil && slice.Labels[discoveryv1.LabelManagedBy] == cache.ManagedBy
 }
 
 func (c *Controller) networkChanged(old, now *cache.NAD) {
-	for _, n := range []*cache.NAD{old, now} {
-		if n != nil {
-			for _, s := range c.services.Find(byNetwork, n.Namespace+"/"+n.Name) {
-				c.queue.Add(toolscache.MetaObjectToName(s))
-			}
-		}
+	n := cmp.Or(now, old)
+	for _, s := range c.services.Find(byNetwork, n.Namespace+"/"+n.Name) {
+		c.queueService(toolscache.MetaObjectToName(s))
 	}
 }
 
@@ -184,9 +215,12 @@ func (c *Controller) leaseChanged(old, now *v1alpha1.AddressLease) {
 	for _, l := range []*v1alpha1.AddressLease{old, now} {
 		if l != nil {
 			for _, h := range l.Spec.Holders {
-				c.podChanged(nil, c.pods.Get(h.Pod.String()))
+				c.queuePod(c.pods.Get(h.Pod.String()))
 			}
 		}
+	}
+	for _, slice := range c.slices.Find(slicesByAddress, cmp.Or(now, old).Spec.Address) { // it may be there for another pod
+		c.queueService(serviceOf(slice))
 	}
 }
 

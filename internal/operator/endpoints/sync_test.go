@@ -40,7 +40,7 @@ const subnet = `"type": "host-local", "ranges": [[{"subnet": "10.1.0.0/16"}], [{
 // pod returns a ready pod that the Service selects, with the space-separated ips on the network.
 func pod(name, ips, more string) string {
 	return fmt.Sprintf(`{kind: Pod, spec: {nodeName: n1}, status: {phase: Running, podIP: 10.244.0.9, conditions: [{type: Ready, status: "True"}]},
-  metadata: {name: %s, uid: %[1]s, labels: {app: db}, annotations: {k8s.v1.cni.cncf.io/network-status:
+  metadata: {name: %s, uid: %[1]s, labels: {app: db}, annotations: {k8s.v1.cni.cncf.io/networks: data, k8s.v1.cni.cncf.io/network-status:
     '[{"name": "primary", "ips": ["10.244.0.9"]}, {"name": "default/data", "ips": ["%s"]}]'}, %s}}`, name, strings.ReplaceAll(ips, " ", `", "`), more)
 }
 
@@ -57,6 +57,25 @@ func slice(pod, address string) string {
   endpoints: [{addresses: [%s], conditions: {ready: true}, targetRef: {kind: Pod, namespace: default, name: %s, uid: %[3]s}}]}`, cache.ManagedBy, address, pod)
 }
 
+// agent returns the agent of the pods' node.
+func agent(report string) string {
+	return `{kind: Pod, spec: {nodeName: n1, serviceAccountName: weft-agent}, metadata: {name: agent, namespace: weft,
+  labels: {app.kubernetes.io/name: weft, app.kubernetes.io/component: agent}, annotations: {weftnet.github.io/node-report: '{` + report + `}'}}}`
+}
+
+func unrequested(pod string) string { return edit(pod, "k8s.v1.cni.cncf.io/networks: data,", "") }
+
+// foreignSlice returns a slice of one of Kubernetes' controllers.
+func foreignSlice(controller string) string {
+	return edit(edit(slice("a", "10.244.0.9"), cache.ManagedBy, controller+"-controller.k8s.io"), "db-old", "db-kube")
+}
+
+const (
+	leases     = `"type": "weft-ipam", "range": "10.1.0.0/16"`
+	plainAgent = `"namespaces": {"multus": "kube-system"}`
+	addsData   = `"namespaces": {"multus": "default", "defaultNetworks": ["data"]}`
+)
+
 func edit(manifest, old, now string) string { return strings.Replace(manifest, old, now, 1) }
 
 type rig struct {
@@ -72,10 +91,10 @@ func newRig(t *testing.T, leases bool, objects ...string) *rig {
 	t.Helper()
 	r := &rig{t: t, server: kubetest.New(t), warnings: record.NewFakeRecorder(100)}
 	r.server.Apply(`{kind: Node, metadata: {name: n1, namespace: "", labels: {topology.kubernetes.io/zone: z1}}}`)
-	r.server.Apply(serviceWith(bound, "ipFamilies: [IPv4, IPv6]"))
+	r.server.Apply(serviceWith(bound, "clusterIP: None, ipFamilies: [IPv4, IPv6]"))
 	r.server.Apply(strings.Join(objects, "\n---\n"))
 	conn := &rest.Config{Host: r.server.URL(), QPS: -1, ContentConfig: rest.ContentConfig{ContentType: "application/json"}}
-	watched, err := cache.New(conn, cache.Features{Services: true, IPAM: true}) // without IPAM it asks for metadata, which kubetest does not serve
+	watched, err := cache.New(conn, cache.Features{Services: true, IPAM: true, Namespace: "weft"}) // without IPAM it asks for metadata, which kubetest does not serve
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,6 +125,9 @@ func (r *rig) published() string {
 	}
 	var all []string
 	for _, s := range list.Items {
+		if !own(&s) {
+			continue
+		}
 		for _, e := range s.Endpoints {
 			text := e.TargetRef.Name + "=" + strings.Join(e.Addresses, ",")
 			if !*e.Conditions.Ready {
@@ -125,6 +147,13 @@ func TestSync(t *testing.T) {
 	data, a := nad(subnet, ""), pod("a", "10.1.0.1", "")
 	const older, newer = `creationTimestamp: "2026-01-01T00:00:00Z"`, `creationTimestamp: "2026-01-02T00:00:00Z"`
 	const outside, missing = "outside the network's subnets", "default/data does not exist"
+	const notLeased, notRequested = "not leased to the pod", "does not request the network"
+	lease := func(pod string) string { return addressLease("default/data", "10.1.0.1", pod, "attachments/x") }
+	whereabouts, clusterIP := nad(edit(leases, "weft-ipam", "whereabouts"), ""), serviceWith(bound, "clusterIP: 10.96.0.9, ipFamilies: [IPv4]")
+	shared := []string{
+		serviceWith(edit(bound, "data", "infra/data"), "clusterIP: None"), nad(subnet, "namespace: infra"),
+		strings.NewReplacer("default/data", "infra/data", "networks: data", "networks: infra/data").Replace(a),
+	}
 	unready := func(pod string) string { return edit(pod, `"True"`, `"False"`) }
 	for name, c := range map[string]struct {
 		objects  []string
@@ -157,6 +186,44 @@ func TestSync(t *testing.T) {
 		"claimed device":            {objects: []string{data, pod("a", "", ""), addressLease("default/data", "10.1.0.1", "a", "devices/x")}, want: "a=10.1.0.1"},
 		"without IPAM":              {objects: []string{data, a}, noLeases: true, want: "a=10.1.0.1"},
 
+		"weft-ipam, own lease":          {objects: []string{nad(leases, ""), a, lease("a")}, want: "a=10.1.0.1"},
+		"weft-ipam, no lease":           {objects: []string{nad(leases, ""), a}, warning: notLeased},
+		"weft-ipam, starting pod":       {objects: []string{nad(leases, ""), unready(a)}},
+		"weft-ipam, another's lease":    {objects: []string{nad(leases, ""), a, lease("b")}, warning: notLeased},
+		"weft-ipam, static address":     {objects: []string{nad(leases+`, "addresses": [{"address": "10.1.0.1/16"}]`, ""), a}, want: "a=10.1.0.1"},
+		"weft-ipam, since an edit":      {objects: []string{nad(leases, ""), a, slice("a", "10.1.0.1")}, want: "a=10.1.0.1"},
+		"weft-ipam, forged under 0.3.0": {objects: []string{nad(leases, ""), a, slice("a", "10.1.0.1"), lease("b")}},
+		"whereabouts":                   {objects: []string{whereabouts, a, agent(`"ipam": ["weft-ipam"]`)}, want: "a=10.1.0.1"},
+		"whereabouts, taken over":       {objects: []string{whereabouts, a, agent(`"ipam": ["weft-ipam", "whereabouts"]`)}, warning: notLeased},
+
+		"not requested":                      {objects: []string{data, unrequested(a), agent(plainAgent)}, warning: notRequested},
+		"not requested, no agent":            {objects: []string{data, unrequested(a)}, warning: notRequested},
+		"not requested, a tenant's agent":    {objects: []string{data, unrequested(a), edit(agent(addsData), "namespace: weft", "namespace: default")}, warning: notRequested},
+		"requested in another namespace":     {objects: []string{data, edit(a, "networks: data", "networks: other/data")}, warning: notRequested},
+		"not requested, forged under 0.3.0":  {objects: []string{data, unrequested(a), agent(plainAgent), slice("a", "10.1.0.1")}},
+		"default network":                    {objects: []string{data, unrequested(a), agent(addsData)}, want: "a=10.1.0.1"},
+		"default network, agent restarts":    {objects: []string{data, unrequested(a), slice("a", "10.1.0.1")}, want: "a=10.1.0.1"},
+		"another meta plugin or older agent": {objects: []string{data, unrequested(a), agent("")}, want: "a=10.1.0.1"},
+		"requested as the primary network": {
+			objects: []string{data, edit(a, "k8s.v1.cni.cncf.io/networks", "v1.multus-cni.io/default-network"), agent(`"namespaces": {"multus": "default"}`)}, want: "a=10.1.0.1",
+		},
+		"mistake in an edit of the request": {
+			objects: []string{data, edit(a, "networks: data", `networks: "[data"`), agent(plainAgent), slice("a", "10.1.0.1")}, want: "a=10.1.0.1",
+		},
+		"isolated namespace": {objects: append(shared, agent(`"namespaces": {"isolated": true}`)), warning: "namespaceIsolation"},
+		"global namespace":   {objects: append(shared, agent(`"namespaces": {"isolated": true, "global": ["infra"]}`)), want: "a=10.1.0.1"},
+
+		"cluster IP on macvlan":  {objects: []string{clusterIP, data, a}, want: "a=10.1.0.1", warning: reasonUnreachable + " spec.clusterIP"},
+		"cluster IP on ptp":      {objects: []string{clusterIP, edit(data, "macvlan", "ptp"), a}, want: "a=10.1.0.1"},
+		"cluster IP, suppressed": {objects: []string{edit(clusterIP, bound, bound+", weftnet.github.io/ignore-rules: unreachable-cluster-ip"), data}},
+		"cluster IP of another proxy": {
+			objects: []string{edit(clusterIP, "uid: db", "uid: db, labels: {service.kubernetes.io/service-proxy-name: other}"), data},
+		},
+		"slice of an earlier selector":  {objects: []string{data, a, foreignSlice("endpointslice")}, want: "a=10.1.0.1", warning: "EndpointSlice db-kube"},
+		"mirror of an earlier selector": {objects: []string{data, foreignSlice("endpointslicemirroring")}, warning: reasonLeftover},
+		"mirror of a user's Endpoints":  {objects: []string{data, edit(foreignSlice("endpointslicemirroring"), "targetRef", "x")}},
+		"large selector":                {objects: []string{serviceWith(bound+strings.Repeat("b", 4096), ""), data, a}, warning: "at most 4096"},
+
 		"shared address, older pod": {objects: []string{data, pod("a", "10.1.0.1", newer), pod("b", "10.1.0.1", older)}, want: "b=10.1.0.1"},
 		"shared address, ready pod": {objects: []string{data, unready(pod("a", "10.1.0.1", older)), pod("b", "10.1.0.1", newer)}, want: "b=10.1.0.1"},
 		"shared address, terminating pod": {
@@ -174,6 +241,9 @@ func TestSync(t *testing.T) {
 			}
 			if d := cmp.Diff(c.want, r.published()); d != "" {
 				t.Errorf("endpoints (-want +got):\n%s", d)
+			}
+			if r.server.Count("delete", "endpointslices") > 0 && slices.ContainsFunc(c.objects, func(o string) bool { return strings.Contains(o, "db-kube") }) {
+				t.Error("another manager's slice was deleted")
 			}
 			var warning string
 			if len(r.warnings.Events) > 0 {
@@ -199,15 +269,37 @@ func TestChangesReachSlices(t *testing.T) {
 		"pod deleted":     {func(s *kubetest.Server) { s.Delete("pods", "default", "a") }, ""},
 		"NAD edited":      {apply(nad(`"type": "whereabouts", "range": "10.2.0.1-10.2.0.9/24"`, "")), "a=10.1.0.1 b=10.2.0.1"},
 		"lease created":   {apply(addressLease("default/data", "10.2.0.1", "b", "attachments/x")), "a=10.1.0.1 b=10.2.0.1"},
+		"selector edited": {apply(serviceWith(edit(bound, "app=db", "app=web"), "clusterIP: None")), ""},
+		"pod finished":    {apply(edit(a, "Running", "Succeeded")), ""},
+		"agent reports":   {apply(agent(addsData)), "a=10.1.0.1 c=10.1.0.3"},
 		"Service deleted": {func(s *kubetest.Server) { s.Delete("services", "default", "db") }, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r := newRig(t, true, nad(subnet, ""), a, pod("b", "10.2.0.1", ""))
+			r := newRig(t, true, nad(subnet, ""), a, pod("b", "10.2.0.1", ""), unrequested(pod("c", "10.1.0.3", "")))
 			r.background(func() error { return r.Start(t.Context()) })
 			eventually.True(t, "the first endpoint", func() bool { return r.published() == "a=10.1.0.1" })
 			c.change(r.server)
 			eventually.True(t, "the endpoints ["+c.want+"]", func() bool { return r.published() == c.want })
 		})
+	}
+}
+
+func TestAddressIsWithdrawnOnceAnotherPodLeasesIt(t *testing.T) {
+	r := newRig(t, true, nad(leases, ""), pod("a", "10.1.0.1", ""), slice("a", "10.1.0.1"))
+	r.background(func() error { return r.Start(t.Context()) })
+	eventually.True(t, "the first sync, which adds the zone", func() bool { return r.published() == "a=10.1.0.1" })
+	r.server.Apply(addressLease("default/data", "10.1.0.1", "other", "attachments/x"))
+	eventually.True(t, "no endpoints", func() bool { return r.published() == "" })
+}
+
+func TestLateLeftoverSliceCausesAnEvent(t *testing.T) {
+	r := newRig(t, true, nad(subnet, ""), pod("a", "10.1.0.1", ""))
+	r.background(func() error { return r.Start(t.Context()) })
+	eventually.True(t, "the endpoint", func() bool { return r.published() == "a=10.1.0.1" })
+	r.server.Apply(foreignSlice("endpointslicemirroring"))
+	eventually.True(t, "an event", func() bool { return len(r.warnings.Events) > 0 })
+	if got := <-r.warnings.Events; !strings.Contains(got, reasonLeftover) {
+		t.Errorf("got %q, want %s", got, reasonLeftover)
 	}
 }

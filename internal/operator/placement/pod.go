@@ -5,6 +5,7 @@ package placement
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -13,34 +14,52 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 
-	"github.com/weftnet/weft/internal/cni/hostlink"
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
 // nodeSelectorAnnotation of a NAD holds one node label, as KEY=VALUE or KEY.
 const nodeSelectorAnnotation = "k8s.v1.cni.cncf.io/nodeSelector"
 
+// network is a NAD with what the cluster offers of it.
+type network struct {
+	metav1.ObjectMeta
+
+	label    string // of the nodes that have its host link, if it has that annotation
+	retained bool   // a node has the label only for its running pods
+
+	// For a pod with resource claims, whether a DRA driver and a device plugin offer its resource.
+	claimable, advertised bool
+}
+
+func (n network) resourceName() string {
+	return strings.TrimSpace(n.Annotations[plan.ResourceNameAnnotation])
+}
+
 // place adds to pod what the annotations of its NADs ask for; nads has one entry per request. It keeps
 // what is already set, so a second call changes nothing.
-func place(pod *corev1.Pod, nads []metav1.ObjectMeta) (warnings []string) {
+func place(pod *corev1.Pod, nads []network) (warnings []string) {
 	devices := map[corev1.ResourceName]int64{}
 	for _, nad := range nads {
 		ignore := func(annotation, why string) {
 			warnings = append(warnings, fmt.Sprintf("NetworkAttachmentDefinition %s/%s: annotation %s: is ignored, because %s", nad.Namespace, nad.Name, annotation, why))
 		}
 		// The kubelet would reject a pod that names its node, and a controller would recreate it at once.
-		if nad.Annotations[hostlink.Annotation] != "" && pod.Spec.NodeName == "" {
-			requireLabel(pod, hostlink.Label(nad.Namespace, nad.Name))
+		if nad.label != "" && pod.Spec.NodeName == "" {
+			if requireLabel(pod, nad.label); nad.retained {
+				avoidRetained(pod.Spec.Affinity.NodeAffinity, nad.label)
+			}
 		}
 		if selector, ok := nad.Annotations[nodeSelectorAnnotation]; ok {
 			if why := selectNodes(pod, selector); why != "" {
 				ignore(nodeSelectorAnnotation, why)
 			}
 		}
-		switch name := strings.TrimSpace(nad.Annotations[plan.ResourceNameAnnotation]); {
-		case name == "", len(pod.Spec.ResourceClaims) > 0: // a claim may provide the device, and then no node has the resource
+		switch name := nad.resourceName(); {
+		case name == "", nad.claimable:
 		case !strings.Contains(name, "/") || len(validation.IsQualifiedName(name)) > 0:
 			ignore(plan.ResourceNameAnnotation, "it is not a resource name such as example.com/vf")
+		case len(pod.Spec.ResourceClaims) > 0 && !nad.advertised: // a request would keep the pod off a new node with a DRA driver
+			ignore(plan.ResourceNameAnnotation, "the pod has claims and no node offers "+name+"; request it in the pod unless a claim provides it")
 		default:
 			devices[corev1.ResourceName(name)]++
 		}
@@ -71,6 +90,17 @@ func requireLabel(pod *corev1.Pod, key string) {
 		if !empty && !slices.ContainsFunc(term.MatchExpressions, func(r corev1.NodeSelectorRequirement) bool { return r.Key == key }) {
 			term.MatchExpressions = append(term.MatchExpressions, exists)
 		}
+	}
+}
+
+// avoidRetained makes the scheduler prefer the nodes that still have the link. A requirement would fail in
+// turn when the pod's own node loses it.
+func avoidRetained(affinity *corev1.NodeAffinity, key string) {
+	term := corev1.PreferredSchedulingTerm{Weight: 100}
+	term.Preference.MatchExpressions = []corev1.NodeSelectorRequirement{{Key: key, Operator: corev1.NodeSelectorOpNotIn, Values: []string{retained}}}
+	preferred := &affinity.PreferredDuringSchedulingIgnoredDuringExecution
+	if !slices.ContainsFunc(*preferred, func(t corev1.PreferredSchedulingTerm) bool { return reflect.DeepEqual(t, term) }) {
+		*preferred = append(*preferred, term)
 	}
 }
 

@@ -27,6 +27,10 @@ func TestPlaceAddsOnlyWhatIsMissing(t *testing.T) {
 	}
 	for name, c := range map[string]struct{ nad, pod, want, warning string }{
 		"host link": {nad: link, want: terms("{matchExpressions: [" + exists + "]}")},
+		"host link that a node has lost": {
+			nad: link, want: strings.TrimSuffix(terms("{matchExpressions: ["+exists+"]}"), "}}") + `, preferredDuringSchedulingIgnoredDuringExecution:
+  [{weight: 100, preference: {matchExpressions: [{key: host-link.weftnet.github.io/ns.data, operator: NotIn, values: [retained]}]}}]}}`,
+		},
 		"every term but an empty one": {
 			nad: link, pod: terms("{matchExpressions: [" + own + "]}, {" + pinned + "}, {}"),
 			want: terms("{matchExpressions: [" + own + "," + exists + "]}, {matchExpressions: [" + exists + "], " + pinned + "}, {}"),
@@ -41,19 +45,21 @@ func TestPlaceAddsOnlyWhatIsMissing(t *testing.T) {
 			want: "containers: [{name: a, resources: {limits: {a.io/vf: 2}, requests: {a.io/vf: 2}}, " + mount + "}, {name: b, " + mount + "}], " + volume,
 		},
 		"the pod's devices": {nad: device, pod: requesting, want: requesting},
-		"claims":            {nad: device, pod: "containers: [{name: a}], resourceClaims: [{name: c}]", want: "containers: [{name: a}], resourceClaims: [{name: c}]"},
 		"invalid resource":  {nad: "k8s.v1.cni.cncf.io/resourceName: cpu", pod: "containers: [{name: a}]", want: "containers: [{name: a}]", warning: "not a resource name"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var pod, want corev1.Pod
-			nad := metav1.ObjectMeta{Namespace: "ns", Name: "data"}
+			nad := network{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "data"}, retained: strings.Contains(c.want, retained)}
+			if c.nad == link {
+				nad.label = "host-link.weftnet.github.io/ns.data"
+			}
 			for into, text := range map[any]string{&pod.Spec: c.pod, &want.Spec: c.want, &nad.Annotations: c.nad} {
 				if err := yaml.UnmarshalStrict([]byte("{"+text+"}"), into); err != nil {
 					t.Fatal(err)
 				}
 			}
 			for range 2 { // the API server may call again
-				warnings := strings.Join(place(&pod, []metav1.ObjectMeta{nad, nad}), "\n")
+				warnings := strings.Join(place(&pod, []network{nad, nad}), "\n")
 				if diff := cmp.Diff(want, pod); diff != "" {
 					t.Errorf("pod (-want +got):\n%s", diff)
 				}

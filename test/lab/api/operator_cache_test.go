@@ -39,7 +39,7 @@ func newCacheRig(t *testing.T) *cacheRig {
 	const rbac = "--filename=../../../deploy/placement/rbac.yaml"
 	r.kubectl("", "apply", rbac)
 	r.node("n2", nil)
-	r.kubectl("", "annotate", "network-attachment-definitions", "data", "k8s.v1.cni.cncf.io/nodeSelector=zone=a")
+	r.kubectl("", "annotate", "network-attachment-definitions", "data", "k8s.v1.cni.cncf.io/nodeSelector=zone=a", hostlink.Annotation+"=eth1")
 	for node, namespace := range map[string]string{"n1": "kube-system", "n2": r.ns} {
 		lab.Apply(t, fmt.Sprintf(`{apiVersion: v1, kind: ServiceAccount, metadata: {name: weft-agent, namespace: %[2]s}}
 ---
@@ -147,7 +147,7 @@ func TestOperatorWatchesEachKindOnce(t *testing.T) {
 		{"driver", "--enable-network-driver", "clusterconfigs nodeconfigs nodes(metadata)"},
 		{"ipam", "--enable-ipam", "addressleases nodes"},
 		{"services", "--enable-services", "endpointslices network-attachment-definitions nodes(metadata) pods services"},
-		{"placement", "--enable-placement", "network-attachment-definitions(metadata) nodes(metadata) pods(kube-system)"},
+		{"placement", "--enable-placement", "network-attachment-definitions(metadata) nodes pods(kube-system)"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newCacheRig(t)

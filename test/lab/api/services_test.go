@@ -13,7 +13,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
+	"k8s.io/client-go/kubernetes"
 
 	"github.com/weftnet/weft/test/lab"
 )
@@ -88,7 +90,7 @@ func (r *servicesRig) pod(app, name, ips string, ready corev1.ConditionStatus) *
 	pod, err := r.kube.CoreV1().Pods(r.ns).Create(r.t.Context(), &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{
 			Name: name, Labels: map[string]string{"app": app},
-			Annotations: map[string]string{"k8s.v1.cni.cncf.io/network-status": r.networkStatus(ips)},
+			Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": "data", networkStatus: r.networkStatus(ips)},
 		},
 		Spec: corev1.PodSpec{
 			NodeName: "n1", Hostname: name, Subdomain: app, TerminationGracePeriodSeconds: new(int64(0)),
@@ -230,6 +232,27 @@ func TestOperatorWritesOnlyItsOwnSlices(t *testing.T) {
 				return fmt.Errorf("got %w, want allowed: %t", err, allowed)
 			}
 			return nil
+		})
+	}
+}
+
+func TestOperatorChangesOnlyHostLinkLabels(t *testing.T) {
+	r := newServicesRig(t)
+	const dir = "--filename=../../../deploy/placement/"
+	r.kubectl("", "apply", dir+"rbac.yaml", dir+"policy.yaml")
+	t.Cleanup(func() { r.kubectl("", "delete", dir+"rbac.yaml", dir+"policy.yaml") })
+	r.node("n1", map[string]string{"zone": "a", "host-link.weftnet.github.io/old": "true"})
+	const refusal = "only the host-link labels"
+	config := lab.Cluster(t).Config()
+	config.Impersonate.UserName = "system:serviceaccount:kube-system:weft-operator"
+	nodes := kubernetes.NewForConfigOrDie(config).CoreV1().Nodes()
+	for label, want := range map[string]string{
+		`"disk": "ssd"`: refusal, `"zone": "b"`: refusal, `"zone": null`: refusal,
+		`"host-link.weftnet.github.io/new": "true"`: "", `"host-link.weftnet.github.io/old": "retained"`: "", `"host-link.weftnet.github.io/old": null`: "",
+	} {
+		inTime(t, "the verdict for "+label, func() error {
+			_, err := nodes.Patch(t.Context(), "n1", types.MergePatchType, []byte(`{"metadata": {"labels": {`+label+`}}}`), metav1.PatchOptions{DryRun: []string{metav1.DryRunAll}})
+			return deniedWith(err, want)
 		})
 	}
 }

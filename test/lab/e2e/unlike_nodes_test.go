@@ -6,6 +6,7 @@ package e2e_test
 import (
 	"fmt"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 
@@ -30,12 +31,13 @@ func TestUnlikeNodes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	unbound := func(p *corev1.Pod) { p.Spec.NodeName = "" }
+	onSecond := func(p *corev1.Pod) { p.Spec.NodeSelector = map[string]string{corev1.LabelHostname: nodes[1].Name} }
 	r.followIn("services.md", "Example")
 	label := "host-link.weftnet.github.io/" + r.ns + ".data"
-	r.labelled(label, nodes[0].Name+" "+nodes[1].Name)
+	r.labelled(label+"=true", nodes[0].Name+" "+nodes[1].Name)
 
 	r.step("a pod finds db-0 by name, also after it has moved")
-	r.create("client", "data")
 	client, first := r.running("client"), r.running("db-0")
 	reaches := func(db *corev1.Pod) {
 		t.Helper()
@@ -63,10 +65,15 @@ func TestUnlikeNodes(t *testing.T) {
 	reaches(moved)
 	r.weftPrints("enp3s0f1 on "+nodes[1].Name, "doctor", "--cluster")
 
+	r.convertService()
+	r.restartKubeletUnder(moved, client, label)
+
 	r.step("no pod is placed on a node without the link")
+	r.create("resident", "data", unbound, onSecond)
+	r.running("resident")
 	r.renameLink(nodes[1], "enp3s0f1", "other")
-	r.labelled(label, nodes[0].Name)
-	unbound := func(p *corev1.Pod) { p.Spec.NodeName = "" }
+	r.labelled(label+"=true", nodes[0].Name)
+	r.labelled(label+"=retained", nodes[1].Name)
 	for i := range 4 {
 		name := fmt.Sprint("free-", i)
 		r.create(name, "data", unbound)
@@ -74,7 +81,9 @@ func TestUnlikeNodes(t *testing.T) {
 			t.Errorf("pod %s runs on %s, want %s", name, got, nodes[0].Name)
 		}
 	}
-	r.create("pending", "data", unbound, func(p *corev1.Pod) { p.Spec.NodeSelector = map[string]string{corev1.LabelHostname: nodes[1].Name} })
+	r.kubectl("delete", "statefulset/db", "pod/resident", "pod/client", "--cascade=foreground")
+	r.labelled(label, nodes[0].Name)
+	r.create("pending", "data", unbound, onSecond)
 	r.weftPrints(label, "explain", "pod", r.ns+"/pending")
 	r.weftPrints("matches no link, or several, on "+nodes[1].Name, "doctor", "--cluster")
 	r.create("bound", "data", r.on(1))
@@ -83,14 +92,78 @@ func TestUnlikeNodes(t *testing.T) {
 		t.Errorf("the operator sets another label: got %v, want a refusal", err)
 	}
 
-	r.step("both pods start once the link exists")
+	r.step("explain names a pod that was admitted while no operator ran")
+	operator := func(args ...string) {
+		t.Helper()
+		if _, err := r.cp.Kubectl(t.Context(), "", append(args, "--namespace="+agentNamespace)...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	operator("scale", "deployment/weft-operator", "--replicas=0")
+	operator("delete", "pods", "--selector=app.kubernetes.io/component=operator")
+	r.create("unplaced", "data", unbound, onSecond)
+	r.weftPrints("Cause: NotPlaced", "explain", "pod", r.ns+"/unplaced")
+	r.weftPrints("Cause: MasterMissing", "explain", "pod", r.ns+"/bound")
+	operator("scale", "deployment/weft-operator", "--replicas=1")
+
+	r.step("the pods start once the link exists")
 	r.renameLink(nodes[1], "other", "ens1f0")
-	r.ping(client, r.ips(r.running("pending")))
-	r.ping(client, r.ips(r.running("bound")))
-	r.kubectl("delete", "statefulset/db")
+	r.ping(r.running("free-0"), r.ips(r.running("pending")))
+	r.ping(r.running("free-0"), r.ips(r.running("bound")))
 	r.kubectl("delete", "pods", "--all")
 	r.deleteNAD("data")
 	r.labelled(label, "")
+}
+
+// convertService replaces a Service's selector with the annotations, and follows the advice of its event.
+func (r *ipamRig) convertService() {
+	r.step("a Service that had a selector is recreated")
+	const converted = `{apiVersion: v1, kind: Service, spec: {clusterIP: None, ports: [{port: 80}]},
+  metadata: {name: old, annotations: {k8s.v1.cni.cncf.io/service-network: data, weftnet.github.io/selector: app=db}}}`
+	db := r.running("db-0")
+	resolves := func(want string) {
+		r.t.Helper()
+		r.wait("the endpoints "+want, func() error {
+			if got := r.kubectl("get", "endpointslices", "--selector=kubernetes.io/service-name=old", "--output=jsonpath={..addresses[*]}"); got != want {
+				return fmt.Errorf("got %q", got)
+			}
+			return nil
+		})
+	}
+	lab.Apply(r.t, "{apiVersion: v1, kind: Service, metadata: {name: old}, spec: {clusterIP: None, ports: [{port: 80}], selector: {app: db}}}", "--namespace="+r.ns)
+	resolves(db.Status.PodIP)
+	lab.Apply(r.t, converted, "--namespace="+r.ns)
+	r.wait("the event LeftoverEndpoints", func() error {
+		if got := r.kubectl("get", "events", "--field-selector=reason=LeftoverEndpoints"); !strings.Contains(got, "delete the Service and create it again") {
+			return fmt.Errorf("got %q", got)
+		}
+		return nil
+	})
+	r.kubectl("delete", "service/old")
+	lab.Apply(r.t, converted, "--namespace="+r.ns)
+	resolves(r.ips(db)[0])
+}
+
+// restartKubeletUnder restarts the kubelet of a placed pod while its NAD has no host-link annotation.
+func (r *ipamRig) restartKubeletUnder(pod, client *corev1.Pod, label string) {
+	r.step("a kubelet restart kills a pod whose label is gone, but no placed pod")
+	nodes := r.cp.Nodes()
+	node := nodes[slices.IndexFunc(nodes, func(n *lab.Node) bool { return n.Name == pod.Spec.NodeName })]
+	r.kubectl("label", "node", node.Name, "control=true")
+	r.create("control", "", func(p *corev1.Pod) { p.Spec.NodeName, p.Spec.NodeSelector = "", map[string]string{"control": "true"} })
+	r.running("control")
+	r.kubectl("label", "node", node.Name, "control-")
+	links := r.kubectl("get", "nad/data", `--output=jsonpath={.metadata.annotations.weftnet\.github\.io/host-link}`)
+	r.kubectl("annotate", "nad/data", "weftnet.github.io/host-link-")
+	r.labelled(label+"=true", "")
+	r.restartKubelet(node)
+	r.kubectl("wait", "pod/control", "--for=jsonpath={.status.reason}=NodeAffinity", "--timeout="+r.timeout.String())
+	r.ping(client, r.ips(pod))
+	if now := r.running(pod.Name); now.UID != pod.UID || now.Status.ContainerStatuses[0].ContainerID != pod.Status.ContainerStatuses[0].ContainerID {
+		r.t.Errorf("pod %s was replaced or restarted: %+v", pod.Name, now.Status)
+	}
+	r.kubectl("annotate", "nad/data", "weftnet.github.io/host-link="+links)
+	r.labelled(label+"=true", nodes[0].Name+" "+nodes[1].Name)
 }
 
 // renameLink renames a link of a node until the test ends.

@@ -5,7 +5,7 @@
 ---
 {{ include "weft.file" (list . "placement/rbac.yaml") }}
 ---
-{{ include "weft.file" (list . "placement/webhook.yaml") }}
+{{ include "weft.file" (list . "placement/webhook.yaml") | replace "failurePolicy: Ignore" (print "failurePolicy: " (.Values.placement.failurePolicy | default "Ignore")) }}
 {{- if .Values.admissionPolicy.enabled }}
 ---
 {{ include "weft.file" (list . "placement/policy.yaml") }}

@@ -1,7 +1,8 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# While the operator is unavailable, pods are admitted unchanged. The operator sets caBundle.
+# While the operator is unavailable, pods with networks are admitted unchanged, or refused if failurePolicy
+# is Fail. The operator sets caBundle.
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingWebhookConfiguration
 metadata:
