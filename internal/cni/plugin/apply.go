@@ -91,7 +91,7 @@ func (h *handler) applyRequest(ctx context.Context, o apply.Request) (apply.Resp
 	h.req.sandbox = s.Body.Sandbox
 	switch o.Task {
 	case apply.Plug:
-		return h.hotPlug(ctx, rec, s, o.KeepPCI)
+		return h.hotPlug(ctx, rec, s, o.Launcher)
 	case apply.Repair:
 		return h.repair(ctx, rec, s, o.Lost)
 	default:

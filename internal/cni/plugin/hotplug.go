@@ -27,13 +27,13 @@ import (
 
 // hotPlug attaches and detaches networks so that a running pod matches its annotation. Unchanged
 // attachments are not touched, and nothing changes if planning fails.
-func (h *handler) hotPlug(ctx context.Context, rec *journal.Record, s *record.Sandbox, keepPCI bool) (apply.Response, error) {
+func (h *handler) hotPlug(ctx context.Context, rec *journal.Record, s *record.Sandbox, launcher bool) (apply.Response, error) {
 	if outcome, reason := h.changeable(s); outcome != apply.Done {
 		return apply.Response{Outcome: outcome, Reason: reason}, nil
 	}
 	p, err := h.planPlug(ctx, s)
-	if err == nil && keepPCI {
-		err = apply.KeepPCI(s, p)
+	if err == nil && launcher {
+		err = apply.KeepForGuest(s, p)
 	}
 	if err != nil {
 		return apply.Response{}, err

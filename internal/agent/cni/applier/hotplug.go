@@ -25,7 +25,7 @@ const ReasonHotPlugDisabled = "HotPlugDisabled"
 // Request is what a running pod asks for.
 type Request struct {
 	Networks string // the networks annotation
-	Launcher bool   // the pod runs a VM, so an attachment that has a PCI device is never detached
+	Launcher bool   // the pod runs a VM, so the attachments that its guest uses are never detached
 }
 
 // plugState is the hot-plug state of one sandbox.
@@ -100,13 +100,9 @@ func (a *Applier) warnDisabled(s *recordwatch.Sandbox, p *plugState, req Request
 // matches reports whether a sandbox has exactly the requested networks and no unfinished attachment.
 // An invalid annotation never matches, so that the apply request reports the error.
 func matches(s *recordwatch.Sandbox, req Request) bool {
-	elements, _, err := selection.Lenient(req.Networks)
+	want, _, err := selection.Lenient(req.Networks)
 	if err != nil {
 		return false
-	}
-	var want []string
-	for _, e := range elements {
-		want = append(want, cmp.Or(e.Namespace, s.PodNamespace)+"/"+e.Name+"@"+e.Interface)
 	}
 	for i := range s.Attachments {
 		a := &s.Attachments[i]
@@ -114,7 +110,10 @@ func matches(s *recordwatch.Sandbox, req Request) bool {
 		case a.Pending() && !a.Done:
 			return false
 		case a.Selected && a.Done && !a.Undone:
-			if j := slices.Index(want, a.Network+"@"+a.Asked); j >= 0 {
+			j := slices.IndexFunc(want, func(e selection.Element) bool {
+				return cmp.Or(e.Namespace, s.PodNamespace)+"/"+e.Name == a.Network && e.Interface == a.Asked || req.Launcher && e.Interface == a.IfName
+			})
+			if j >= 0 {
 				want = slices.Delete(want, j, j+1)
 			} else if !req.Launcher || !apply.HasPCIDevice(&a.Attachment) {
 				return false
@@ -126,7 +125,7 @@ func matches(s *recordwatch.Sandbox, req Request) bool {
 
 // plug applies one pod's annotation and emits events for changes that could not be made.
 func (a *Applier) plug(ctx context.Context, s *recordwatch.Sandbox, p *plugState, req Request) {
-	answer, err := a.opts.Runner.Do(ctx, s.Body.Host, apply.Request{Task: apply.Plug, Key: s.Key, Begun: s.Begun, KeepPCI: req.Launcher})
+	answer, err := a.opts.Runner.Do(ctx, s.Body.Host, apply.Request{Task: apply.Plug, Key: s.Key, Begun: s.Begun, Launcher: req.Launcher})
 	if ctx.Err() != nil {
 		return // the next agent retries
 	}

@@ -149,6 +149,9 @@ func TestNoHotPlugNeeded(t *testing.T) {
 		"launcher lost a PCI network": func(r *runner) {
 			r.annotation, r.launcher, r.sandbox.Attachments[1].DeviceID = "", true, "0000:65:00.2"
 		},
+		"launcher's interface gets another network": func(r *runner) {
+			r.annotation, r.launcher, r.sandbox.Attachments[1].Asked = "netb@net1", true, "net1"
+		},
 		"ends":                func(r *runner) { r.annotation, r.ends = "netb", true },
 		"its ADD is not over": func(r *runner) { r.annotation, r.sandbox.Finished = "netb", false },
 		"is being undone":     func(r *runner) { r.annotation, r.sandbox.Undoing = "netb", true },

@@ -54,8 +54,8 @@ type Request struct {
 	PodUID string `json:"podUID,omitempty"`
 	// ResultsDir is the runtime's libcni result cache. Only Adopt requires it.
 	ResultsDir string `json:"resultsDir,omitempty"`
-	// KeepPCI makes Plug keep attachments that have a PCI device, even if the annotation omits them.
-	KeepPCI bool `json:"keepPCI,omitempty"`
+	// Launcher makes Plug keep the attachments that a VM still uses; see KeepForGuest.
+	Launcher bool `json:"keepPCI,omitempty"`
 	// Lost is the subject of Repair.
 	Lost Lost `json:"lost,omitzero"`
 }

@@ -5,6 +5,7 @@ package apply
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
@@ -19,26 +20,47 @@ func HasPCIDevice(a *plan.Attachment) bool {
 	return err == nil
 }
 
-// KeepPCI adds the sandbox's PCI attachments that p omits to p, so that Difference keeps them. It
-// fails if p gives the interface name or the device of one to another network.
-func KeepPCI(s *record.Sandbox, p *plan.Plan) error {
+// KeepForGuest edits the plan of a launcher, so that Difference keeps the attachments that the guest still
+// uses. KubeVirt applies an interface's new network, and the removal of a PCI device, only in the next pod.
+// It fails if p gives a kept PCI device to another interface.
+func KeepForGuest(s *record.Sandbox, p *plan.Plan) error {
+	var devices []*plan.Attachment
 	for i := range s.Attachments {
-		a := &s.Attachments[i]
-		if !a.Selected || !a.Done || a.Undone || !HasPCIDevice(&a.Attachment) {
-			continue
-		}
-		planned := false
-		for j := range p.Attachments {
-			switch want := &p.Attachments[j]; {
-			case want.Network == a.Network && want.Asked == a.Asked && want.IfName == a.IfName:
-				planned = true
-			case want.IfName == a.IfName || want.DeviceID == a.DeviceID:
-				return cnierr.New(cnierr.Config, "network "+want.Network, "",
-					"needs interface %s or PCI device %s, which the running VM keeps for network %s; restart or migrate the VM", a.IfName, a.DeviceID, a.Network)
+		if a := &s.Attachments[i]; a.Selected && a.Done && !a.Undone {
+			keep(&a.Attachment, p)
+			if HasPCIDevice(&a.Attachment) {
+				devices = append(devices, &a.Attachment)
 			}
 		}
-		if !planned {
-			p.Attachments = append(p.Attachments, a.Attachment)
+	}
+	for _, a := range devices {
+		if err := checkKept(s, a, p); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// keep puts a in place of another network that asks for its interface, or adds it if it has a PCI device.
+func keep(a *plan.Attachment, p *plan.Plan) {
+	same := func(want plan.Attachment) bool {
+		return want.Network == a.Network && want.Asked == a.Asked && want.IfName == a.IfName
+	}
+	switch i := slices.IndexFunc(p.Attachments, func(want plan.Attachment) bool { return want.Asked == a.IfName }); {
+	case slices.ContainsFunc(p.Attachments, same):
+	case i >= 0:
+		p.Attachments[i] = *a
+	case HasPCIDevice(a):
+		p.Attachments = append(p.Attachments, *a)
+	}
+}
+
+// checkKept returns an error if a new attachment of p has the interface name or the device of kept.
+func checkKept(s *record.Sandbox, kept *plan.Attachment, p *plan.Plan) error {
+	for i := range p.Attachments {
+		if want := &p.Attachments[i]; want.Selected && indexOf(s, want) < 0 && (want.IfName == kept.IfName || want.DeviceID == kept.DeviceID) {
+			return cnierr.New(cnierr.Config, "network "+want.Network, "",
+				"needs interface %s or PCI device %s, which the running VM keeps for network %s; restart or migrate the VM", kept.IfName, kept.DeviceID, kept.Network)
 		}
 	}
 	return nil
