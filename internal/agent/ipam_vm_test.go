@@ -43,3 +43,30 @@ func TestTargetThatCannotBeSilencedGetsEvent(t *testing.T) {
 	r.add("a", "pool")
 	r.awaitEvent("Warning QuestionableNetworks network default/pool, interface net1: this migration's target pod may interrupt")
 }
+
+func TestTargetWithAnotherAddressGetsEvent(t *testing.T) {
+	const source, target = `"kubevirt.io":"virt-launcher","kubevirt.io/created-by":"vmi"`, `,"kubevirt.io/migrationJobUID":"job"`
+	r := newIPAMRig(t, "weft-ipam")
+	r.server.Apply(r.nad("second", map[string]any{"cniVersion": "1.0.0", "type": "addressed", "ipam": map[string]any{"type": "weft-ipam", "range": "10.8.0.0/29"}}))
+	on := func(networks, pod string) string { return strings.Replace(pod, `"pool"`, `"`+networks+`"`, 1) }
+	r.server.Apply(r.launcher("a", source))
+	r.server.Apply(on("pool,second", r.launcher("plugged", source+target)))
+	r.server.Apply(on("second", r.launcher("moved", source+target)))
+	r.server.Apply(strings.ReplaceAll(r.launcher("receiver", source+target), `"vmi"`, `"another"`))
+	r.startReady()
+	r.add("a", "pool")
+	r.add("plugged", "pool,second")
+	r.add("moved", "second")
+	r.awaitEvent("Warning VMAddressNotKept network default/second, interface net1: the migrating VM does not keep its address: this pod got 10.8.0.2, and the guest uses " + lowAddress)
+	r.add("receiver", "pool")
+	r.awaitEvent("this pod got " + highAddress + ", and no other pod of its VMI runs in this namespace")
+	warned := 0
+	for _, e := range r.server.Events("default") {
+		if e.Reason == "VMAddressNotKept" {
+			warned++
+		}
+	}
+	if warned != 2 {
+		t.Errorf("got %d warnings, want none for the source or for the target with an added interface", warned)
+	}
+}

@@ -178,6 +178,8 @@ func (m *Manager) Allocate(ctx context.Context, owner lease.Owner, requests []ip
 	results, err = m.Allocator.Allocate(ctx, owner, requests)
 	if errors.Is(err, lease.ErrFull) {
 		m.warn(owner.Pod, ReasonFull, err)
+	} else if err == nil {
+		m.checkTarget(ctx, owner.Pod, requests, results)
 	}
 	for i := range results {
 		results[i].Probe = *cmp.Or(requests[i].Probe, &m.probe)

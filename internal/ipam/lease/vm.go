@@ -62,19 +62,25 @@ func (g guestAddress) suits(r *ipam.Request, from ipam.Range, renamed bool) bool
 }
 
 // heldByVMI returns the addresses of the other unfinished pods of a pod's VMI, by interface.
-func (a *Allocator) heldByVMI(ctx context.Context, pod Reference) (held []guestAddress, _ error) {
+func (a *Allocator) heldByVMI(ctx context.Context, pod Reference) ([]guestAddress, error) {
+	launchers, err := a.otherLaunchers(ctx, pod)
+	if err != nil {
+		return nil, err
+	}
+	return a.heldBy(ctx, launchers)
+}
+
+func (a *Allocator) otherLaunchers(ctx context.Context, pod Reference) ([]Pod, error) {
 	own, err := findPod(ctx, a.cfg.Store, pod)
 	if err != nil || own.Controller.Kind != vmiKind {
 		return nil, err
 	}
 	launchers, err := a.cfg.Store.Launchers(ctx, pod.Namespace, own.Controller.UID)
-	if err != nil {
-		return nil, err
-	}
+	return slices.DeleteFunc(launchers, func(p Pod) bool { return p.UID == own.UID || p.Finished || p.Node == "" }), err
+}
+
+func (a *Allocator) heldBy(ctx context.Context, launchers []Pod) (held []guestAddress, _ error) {
 	for _, p := range launchers {
-		if p.UID == own.UID || p.Finished || p.Node == "" {
-			continue
-		}
 		leases, err := a.cfg.Store.List(ctx, p.Node)
 		if err != nil {
 			return nil, err

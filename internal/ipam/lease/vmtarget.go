@@ -1,0 +1,55 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/weftnet/weft/internal/ipam"
+)
+
+// ErrNotKept means that a migration's target has an address which the guest does not use.
+var ErrNotKept = errors.New("the migrating VM does not keep its address")
+
+// CheckTarget compares the results of a migration's target pod with the addresses of the VM's other
+// pods. A new interface or range is no fault, because the guest had no address there.
+func (a *Allocator) CheckTarget(ctx context.Context, pod Reference, requests []ipam.Request, results []ipam.Result) error {
+	sources, err := a.otherLaunchers(ctx, pod)
+	if err != nil {
+		return err
+	}
+	held, err := a.heldBy(ctx, sources)
+	if err != nil {
+		return err
+	}
+	lost := slices.DeleteFunc(held, func(g guestAddress) bool {
+		return slices.ContainsFunc(results, func(r ipam.Result) bool {
+			return slices.ContainsFunc(r.Addresses, func(got ipam.Address) bool { return got.Address.Addr() == addressOf(g.lease.Name) })
+		})
+	})
+	var errs []error
+	for i, r := range requests {
+		for j, got := range results[i].Addresses {
+			addr, why := got.Address.Addr(), ""
+			old := slices.IndexFunc(lost, func(g guestAddress) bool {
+				return g.holder.Interface == r.Interface && addressOf(g.lease.Name).Is4() == addr.Is4()
+			})
+			switch {
+			case !r.VM:
+			case old >= 0:
+				why = "the guest uses " + lost[old].lease.Spec.Address
+			case len(sources) == 0 && !r.Ranges[j].Requested.IsValid():
+				why = "no other pod of its VMI runs in this namespace, as in a decentralized migration"
+			}
+			if why != "" {
+				errs = append(errs, fmt.Errorf("network %s, interface %s: %w: this pod got %s, and %s; the old address is released with the source pod, "+
+					"so renew the guest's DHCP lease or restart the VM after the migration", r.Network, r.Interface, ErrNotKept, addr, why))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
