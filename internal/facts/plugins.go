@@ -36,6 +36,7 @@ type PluginTraits struct {
 	RunsIPAM    bool // it executes the binary that ipam.type names; others may read that key differently
 	ReadsMAC    bool // it applies a requested MAC address without declaring the capability
 	ReadsIPs    bool // likewise for requested IP addresses
+	Announces   bool // it announces its addresses through a packet socket
 	Ordered     bool // it reads or changes the pod's other interfaces or routes
 	KeepsRoutes bool // in a chain, it leaves the interface's routes as they are
 }
@@ -48,12 +49,12 @@ var plugins = map[string]PluginTraits{
 	"vlan":                {LinkKey: MasterKey, Creates: "vlan", Reach: AllNodes, Stacked: true, RunsIPAM: true},
 	"macvtap":             {Stacked: true, HidesPod: true, ReadsMAC: true},
 	"host-device":         {Reach: AllNodes, TakesDevice: true, RunsIPAM: true},
-	"sriov":               {Reach: AllNodes, TakesDevice: true, RunsIPAM: true, ReadsMAC: true},
+	"sriov":               {Reach: AllNodes, TakesDevice: true, RunsIPAM: true, ReadsMAC: true, Announces: true},
 	"ib-sriov":            {Reach: AllNodes},
 	"ipoib":               {Reach: AllNodes},
 	"dummy":               {Creates: "dummy", RunsIPAM: true},
 	"tap":                 {RunsIPAM: true, ReadsMAC: true},
-	"ovs":                 {ReadsMAC: true},
+	"ovs":                 {ReadsMAC: true, Announces: true},
 	"ovn-k8s-cni-overlay": {ReadsMAC: true, ReadsIPs: true},
 	"tuning":              {ReadsMAC: true, KeepsRoutes: true},
 	"bandwidth":           {Creates: "ifb", KeepsRoutes: true},

@@ -7,7 +7,9 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -21,11 +23,11 @@ import (
 	"github.com/weftnet/weft/internal/ipam"
 )
 
-// ownType is this binary's plugin type. A repair names it as the IPAM plugin, because weft-ipam is
+// ownType is this binary's plugin type. It stands in for other IPAM plugins, because weft-ipam is
 // installed only with IPAM.
 const ownType = "weft-cni"
 
-// calledAsIPAM reports whether stdin is the configuration of a delegate that a repair runs.
+// calledAsIPAM reports whether stdin is the configuration of a delegate whose IPAM plugin is ownType.
 func calledAsIPAM(stdin []byte) bool {
 	var conf struct{ IPAM struct{ Type string } }
 	return json.Unmarshal(stdin, &conf) == nil && conf.IPAM.Type == ownType
@@ -36,6 +38,8 @@ type aliasConf struct {
 	Type   string       `json:"type"`
 	Result *aliasResult `json:"result,omitempty"`
 	Probe  bool         `json:"probe,omitempty"`
+	// Discard makes the link discard all frames. The caller ends that when the delegate has returned.
+	Discard bool `json:"discard,omitempty"`
 }
 
 // aliasResult is a CNI IPAM result.
@@ -44,6 +48,18 @@ type aliasResult struct {
 	IPs        []ipam.Address  `json:"ips,omitempty"`
 	Routes     json.RawMessage `json:"routes,omitempty"`
 	DNS        json.RawMessage `json:"dns,omitempty"`
+}
+
+func aliasResultOf(r *results.Result) *aliasResult {
+	result := &aliasResult{CNIVersion: "1.1.0"}
+	for _, ip := range r.Current.IPs {
+		address, _ := netip.ParsePrefix(ip.Address.String()) // Parse has validated it
+		gateway, _ := netip.AddrFromSlice(ip.Gateway)
+		result.IPs = append(result.IPs, ipam.Address{Address: address, Gateway: gateway.Unmap()})
+	}
+	result.Routes, _ = json.Marshal(r.Current.Routes) // cannot fail: they were decoded from JSON
+	result.DNS, _ = json.Marshal(r.Current.DNS)
+	return result
 }
 
 // runAlias handles a call under the name weft-ipam. ADD prints the result that weft-cni prepared,
@@ -77,6 +93,11 @@ func runAlias(ctx context.Context, req request, stderr io.Writer) ([]byte, error
 	if err != nil {
 		return nil, cnierr.New(cnierr.Config, object, "ipam.result", "%w", err)
 	}
+	if conf.IPAM.Discard {
+		if err := setDiscarding(req.sandbox.Netns, req.sandbox.IfName, true); err != nil {
+			_, _ = fmt.Fprintf(stderr, "%s: warning: the plugin may announce a migrating VM's addresses too early: %v\n", ipam.Type, err)
+		}
+	}
 	if conf.IPAM.Probe {
 		err = probe(ctx, req.sandbox, conf.IPAM.Result.IPs, stderr)
 	}
@@ -89,7 +110,7 @@ func withAddresses(a plan.Attachment, leased *ipam.Result) (netconf.Network, err
 		return a.Conf, nil
 	}
 	r := &aliasResult{CNIVersion: "1.1.0", IPs: addressesOf(&a, leased), Routes: a.IPAM.Routes, DNS: a.IPAM.DNS}
-	return withAlias(a.Conf, a.IPAMPlugin, aliasConf{Type: ipam.Type, Result: r, Probe: wantsProbe(&a, leased)})
+	return withAlias(a.Conf, a.IPAMPlugin, aliasConf{Type: ipam.Type, Result: r, Probe: wantsProbe(&a, leased), Discard: a.Silent()})
 }
 
 // withAlias returns a copy of n in which plugin i has conf as its ipam section.

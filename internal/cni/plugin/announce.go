@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"sync"
 	"syscall"
 
 	"github.com/weftnet/weft/internal/cni/plan"
@@ -15,14 +16,14 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// announceCommand is followed by a namespace's path and a link's name. Only weft-cni runs it.
+// announceCommand is followed by a namespace's path and the names of links. Only weft-cni runs it.
 const announceCommand = "announce"
 
 // announce tells the neighbours about a secondary interface's addresses, which may have belonged to
 // another MAC. Many plugins announce no IPv6 address, or announce before the link forwards.
 func (t *transaction) announce(a *plan.Attachment, r *results.Result) {
 	if a.Silent() {
-		t.unsilenceLater(a)
+		t.silent = append(t.silent, a.IfName)
 	}
 	if !t.conf.AnnounceAddresses || a.Default || a.Auxiliary || a.Quiet || len(r.Current.IPs) == 0 {
 		return
@@ -33,9 +34,8 @@ func (t *transaction) announce(a *plan.Attachment, r *results.Result) {
 	}
 	defer ns.Close()
 	if err = ns.Announce(a.IfName); errors.Is(err, kernel.ErrNotForwarding) {
-		err = detach(nil, announceCommand, ns.Path(), a.IfName)
-	}
-	if err != nil {
+		t.blocked = append(t.blocked, a.IfName)
+	} else if err != nil {
 		t.log.warn(fmt.Sprintf("network %s, interface %s: neighbours may use an old MAC until their caches expire: %v", a.Network, a.IfName, err))
 	}
 }
@@ -54,11 +54,25 @@ func (c *change) announceRemaining() {
 	}
 }
 
+// startWaits starts one process for all the interfaces that announce could not finish. It runs outside
+// the pod's limits, so a pod must not get one per interface.
+func (t *transaction) startWaits() {
+	if len(t.silent) > 0 {
+		t.unsilenceLater(t.silent)
+	}
+	if len(t.blocked) == 0 {
+		return
+	}
+	if err := detach(nil, announceCommand, t.req.sandbox.Netns, t.blocked); err != nil {
+		t.log.warn(fmt.Sprintf("interfaces %v: neighbours may use an old MAC until their caches expire: %v", t.blocked, err))
+	}
+}
+
 // detach leaves a wait to another process, so that it does not delay the pod. That process holds no
-// lock or stream of this one, and ends when the link is removed.
-func detach(input []byte, command, netns, ifName string) error {
+// lock or stream of this one, and ends when the links are removed.
+func detach(input []byte, command, netns string, ifNames []string) error {
 	cmd := &exec.Cmd{
-		Path: "/proc/self/exe", Args: []string{"weft-cni", command, netns, ifName}, Env: []string{},
+		Path: "/proc/self/exe", Args: append([]string{"weft-cni", command, netns}, ifNames...), Env: []string{},
 		SysProcAttr: &syscall.SysProcAttr{Setsid: true},
 	}
 	stdin, err := cmd.StdinPipe()
@@ -74,8 +88,8 @@ func detach(input []byte, command, netns, ifName string) error {
 	return errors.Join(err, stdin.Close(), cmd.Process.Release())
 }
 
-// cmdAnnounce runs in the process that announce starts.
-func cmdAnnounce(netns, ifName string) error {
+// cmdAnnounce runs in the process that startWaits starts.
+func cmdAnnounce(netns string, ifNames []string) error {
 	ns, err := kernel.OpenNetns(netns)
 	if err != nil {
 		return err
@@ -83,5 +97,11 @@ func cmdAnnounce(netns, ifName string) error {
 	defer ns.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), kernel.MaxForwardDelay)
 	defer cancel()
-	return ns.AnnounceWhenForwarding(ctx, ifName)
+	errs := make([]error, len(ifNames))
+	var wg sync.WaitGroup
+	for i, name := range ifNames {
+		wg.Go(func() { errs[i] = ns.AnnounceWhenForwarding(ctx, name) })
+	}
+	wg.Wait()
+	return errors.Join(errs...)
 }

@@ -81,15 +81,17 @@ func (s *segmentFixture) wantAnnounced() {
 	eventually.True(s.t, "the other host to learn the new MAC for both addresses", func() bool { return s.announced() == 2 })
 }
 
-// waiting reports whether a detached process waits to announce the addresses of net1.
-func (s *segmentFixture) waiting() bool {
+// waiting reports whether a detached process waits to announce the pod's addresses.
+func (s *segmentFixture) waiting() bool { return s.waiters() > 0 }
+
+func (s *segmentFixture) waiters() (n int) {
 	all, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, path := range all {
-		if b, _ := os.ReadFile(path); strings.Contains(string(b), "\x00"+s.netns+"\x00net1\x00") {
-			return true
+		if b, _ := os.ReadFile(path); strings.Contains(string(b), "\x00"+s.netns+"\x00") {
+			n++
 		}
 	}
-	return false
+	return n
 }
 
 func TestAddAnnouncesReusedAddresses(t *testing.T) {

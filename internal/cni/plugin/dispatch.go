@@ -90,10 +90,10 @@ func Main(p Process) int {
 	switch {
 	case isApply:
 		command = applyCommand
-	case command == "" && len(p.Args) == 3 && p.Args[0] == announceCommand:
-		return respond(p, announceCommand, nil, cmdAnnounce(p.Args[1], p.Args[2]))
-	case command == "" && len(p.Args) == 3 && p.Args[0] == unsilenceCommand:
-		return respond(p, unsilenceCommand, nil, cmdUnsilence(p.Stdin, p.Args[1], p.Args[2]))
+	case command == "" && len(p.Args) >= 3 && p.Args[0] == announceCommand:
+		return respond(p, announceCommand, nil, cmdAnnounce(p.Args[1], p.Args[2:]))
+	case command == "" && len(p.Args) >= 3 && p.Args[0] == unsilenceCommand:
+		return respond(p, unsilenceCommand, nil, cmdUnsilence(p.Stdin, p.Args[1], p.Args[2:]))
 	case command == "":
 		return printUsage(p)
 	}

@@ -63,6 +63,7 @@ func (h *handler) hotPlug(ctx context.Context, rec *journal.Record, s *record.Sa
 	c := change{transaction: &transaction{handler: h, rec: rec, slot: slot, synced: true}, s: s, keep: p.KeepPrimary, answer: apply.Response{Outcome: apply.Done, Changed: d.Changed}}
 	c.detach(ctx, d)
 	c.attach(ctx, d)
+	c.startWaits()
 	return c.answer, c.append(journal.Phase{Phase: journal.Done, Item: journal.WholeCall})
 }
 

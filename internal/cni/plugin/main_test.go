@@ -5,9 +5,15 @@ package plugin_test
 
 import (
 	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
 
-func TestMain(m *testing.M) { os.Exit(kerneltest.Main(m)) }
+func TestMain(m *testing.M) {
+	if filepath.Base(os.Args[0]) == announcer {
+		os.Exit(runAnnouncer())
+	}
+	os.Exit(kerneltest.Main(m))
+}

@@ -4,16 +4,24 @@
 package plugin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/plugin/delegate"
 	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/cni/results"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/wake"
 )
 
@@ -22,12 +30,49 @@ const unsilenceCommand = "unsilence"
 
 const migrationPoll = 500 * time.Millisecond
 
+// addSilently runs ADD for an interface of a migration's target pod. The silence does not stop a plugin's
+// packet socket, so the link also discards all frames from the plugin's IPAM call until that plugin ends.
+func (t *transaction) addSilently(ctx context.Context, a *plan.Attachment, call delegate.Call) (*results.Result, error) {
+	t.silence(ctx, a)
+	if err := t.replaceIPAM(ctx, &call); err != nil {
+		return nil, err
+	}
+	if !slices.ContainsFunc(call.Network.Plugins, func(p netconf.Plugin) bool { return p.IPAM == ipam.Type || p.IPAM == ownType }) {
+		return t.runner.Add(ctx, call)
+	}
+	admit, resume := call.Admit, func() error { return setDiscarding(call.Netns, a.IfName, false) }
+	call.Admit = func(plugin int) error { return errors.Join(admit(plugin), resume()) }
+	r, err := t.runner.Add(ctx, call)
+	return r, cmp.Or(err, resume())
+}
+
+// replaceIPAM runs the IPAM plugin of a plugin that is known to announce, and puts weft-cni in its place.
+func (t *transaction) replaceIPAM(ctx context.Context, call *delegate.Call) error {
+	if p := call.Network.Plugins[0]; !p.Traits().Announces || p.IPAM == ipam.Type || !facts.IPAM(p.IPAM).Configured {
+		return nil
+	}
+	if _, err := delegate.Find(ownType, call.Path); err != nil {
+		return nil //nolint:nilerr // weft-cni is installed only under the name of Multus
+	}
+	r, err := t.runner.AddIPAM(ctx, *call, 0)
+	if err == nil {
+		call.Network, err = withAlias(call.Network, 0, aliasConf{Type: ownType, Result: aliasResultOf(r), Discard: true})
+	}
+	return err
+}
+
+func setDiscarding(netns, ifName string, discard bool) error {
+	ns, err := kernel.OpenNetns(netns)
+	if err != nil {
+		return nil //nolint:nilerr // without a namespace there is no link
+	}
+	defer ns.Close()
+	return ns.SetDiscarding(ifName, discard)
+}
+
 // silence keeps a migration's target pod from answering for the VM, which would reset the VM's
 // connections. It precedes the plugins, and goes away with the namespace, so it is not journaled.
 func (t *transaction) silence(ctx context.Context, a *plan.Attachment) {
-	if !a.Silent() {
-		return
-	}
 	err := setSilent(t.req.sandbox.Netns, a.IfName, true)
 	if err == nil {
 		return
@@ -51,24 +96,45 @@ func setSilent(netns, ifName string, silent bool) error {
 	return ns.SetSilent(ifName, silent)
 }
 
-// unsilenceLater starts the process that ends a silence when the VM has arrived. Without it, the silence
+// yieldToTarget prepares a launcher for being the source of a migration. Only on the primary interface do
+// KubeVirt's bindings leave the VM's address with the pod, which outlives the VM's departure.
+func (t *transaction) yieldToTarget(a *plan.Attachment) {
+	if !a.Default || a.IPAM == nil || !a.IPAM.VM {
+		return
+	}
+	if err := yield(t.req.sandbox.Netns, a.IfName); err != nil {
+		t.log.warn(fmt.Sprintf("network %s, interface %s: this pod may interrupt the VM's connections after a migration: %v; "+
+			"the node needs Linux 5.16 with CONFIG_NF_TABLES_NETDEV and CONFIG_NETFILTER_EGRESS", a.Network, a.IfName, err))
+	}
+}
+
+func yield(netns, ifName string) error {
+	ns, err := kernel.OpenNetns(netns)
+	if err != nil {
+		return err
+	}
+	defer ns.Close()
+	return ns.Yield(ifName)
+}
+
+// unsilenceLater starts the process that ends the silences when the VM has arrived. Without it, a silence
 // lasts until KubeVirt renames the link, or for kernel.MaxSilence.
-func (t *transaction) unsilenceLater(a *plan.Attachment) {
+func (t *transaction) unsilenceLater(ifNames []string) {
 	if t.conf.AgentSocket == "" {
 		return
 	}
 	req, err := json.Marshal(protocol.MigrationRequest{Conf: t.req.stdin, Sandbox: t.req.sandbox})
 	if err == nil {
-		err = detach(req, unsilenceCommand, t.req.sandbox.Netns, a.IfName)
+		err = detach(req, unsilenceCommand, t.req.sandbox.Netns, ifNames)
 	}
 	if err != nil {
-		t.log.warn(fmt.Sprintf("network %s, interface %s: may stay silent for %v: %v", a.Network, a.IfName, kernel.MaxSilence, err))
+		t.log.warn(fmt.Sprintf("interfaces %v: may stay silent for %v: %v", ifNames, kernel.MaxSilence, err))
 	}
 }
 
-// cmdUnsilence runs in the process that unsilenceLater starts. It ends early if the link is renamed, as
+// cmdUnsilence runs in the process that unsilenceLater starts. It ends early if all links are renamed, as
 // by KubeVirt's bridge binding, or removed.
-func cmdUnsilence(stdin io.Reader, netns, ifName string) error {
+func cmdUnsilence(stdin io.Reader, netns string, ifNames []string) error {
 	var req protocol.MigrationRequest
 	if err := json.NewDecoder(stdin).Decode(&req); err != nil {
 		return err
@@ -77,24 +143,47 @@ func cmdUnsilence(stdin io.Reader, netns, ifName string) error {
 	if err != nil {
 		return err
 	}
-	link, err := linkAt(netns, ifName)
-	if err != nil {
-		return err
-	}
+	waiting := linksAt(netns, ifNames)
 	ctx, cancel := context.WithTimeout(context.Background(), kernel.MaxSilence)
 	defer cancel()
-	for wake.Pause(ctx, migrationPoll) {
-		if now, err := linkAt(netns, ifName); err != nil || now != link {
-			return err
-		}
-		if arrived(ctx, conf.AgentSocket, req) {
-			if err := setSilent(netns, ifName, false); err != nil || !conf.AnnounceAddresses {
-				return err
-			}
-			return cmdAnnounce(netns, ifName)
+	for len(waiting) > 0 && wake.Pause(ctx, migrationPoll) {
+		now := linksAt(netns, ifNames)
+		maps.DeleteFunc(waiting, func(name string, link kernel.LinkID) bool { return now[name] != link })
+		if ifNames = slices.Collect(maps.Keys(waiting)); len(ifNames) > 0 && arrived(ctx, conf.AgentSocket, req) {
+			return takeOver(netns, ifNames, req.Sandbox.IfName, conf.AnnounceAddresses)
 		}
 	}
 	return ctx.Err()
+}
+
+// linksAt identifies those of the links that exist.
+func linksAt(netns string, ifNames []string) map[string]kernel.LinkID {
+	ns, err := kernel.OpenNetns(netns)
+	if err != nil {
+		return nil
+	}
+	defer ns.Close()
+	links := map[string]kernel.LinkID{}
+	for _, name := range ifNames {
+		if link, err := ns.Identify(name); err == nil {
+			links[name] = link
+		}
+	}
+	return links
+}
+
+// takeOver lets the pod in which the VM has arrived use the interfaces.
+func takeOver(netns string, ifNames []string, primary string, announce bool) (err error) {
+	for _, name := range ifNames {
+		if name == primary {
+			_ = yield(netns, name) // forgets what the source announced; ADD has reported any failure
+		}
+		err = errors.Join(err, setSilent(netns, name, false))
+	}
+	if announce {
+		err = errors.Join(err, cmdAnnounce(netns, ifNames))
+	}
+	return err
 }
 
 // arrived reports whether the agent confirms that the VM runs in the pod.

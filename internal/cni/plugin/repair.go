@@ -5,7 +5,6 @@ package plugin
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -22,7 +21,6 @@ import (
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/slots"
-	"github.com/weftnet/weft/internal/ipam"
 )
 
 // repair creates a lost interface again from the record alone, so edits to its NAD do not matter. The
@@ -60,6 +58,7 @@ func (h *handler) repair(ctx context.Context, rec *journal.Record, s *record.San
 	if i = slices.IndexFunc(c.s.Attachments, isLost); c.recreate(ctx, ns, i) {
 		_, err = h.markRepair(rec, lost.IfName, false)
 	}
+	c.startWaits()
 	return c.answer, err
 }
 
@@ -198,18 +197,10 @@ func pinned(a record.Attachment) (record.Attachment, error) {
 	for _, gw := range a.Gateways {
 		r.SetDefaults(gw.Unmap().Is4(), nil) // addAgain sets these
 	}
-	result := &aliasResult{CNIVersion: "1.1.0"}
-	for _, ip := range r.Current.IPs {
-		address, _ := netip.ParsePrefix(ip.Address.String()) // Parse has validated it
-		gateway, _ := netip.AddrFromSlice(ip.Gateway)
-		result.IPs = append(result.IPs, ipam.Address{Address: address, Gateway: gateway.Unmap()})
-	}
-	result.Routes, _ = json.Marshal(r.Current.Routes) // cannot fail: they were decoded from JSON
-	result.DNS, _ = json.Marshal(r.Current.DNS)
 	a.IPAM = nil
 	for n, p := range a.Conf.Plugins {
 		if keepsAddresses(p) {
-			if a.Conf, err = withAlias(a.Conf, n, aliasConf{Type: ownType, Result: result}); err != nil {
+			if a.Conf, err = withAlias(a.Conf, n, aliasConf{Type: ownType, Result: aliasResultOf(r)}); err != nil {
 				return a, err
 			}
 		}

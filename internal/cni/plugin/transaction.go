@@ -37,6 +37,9 @@ type transaction struct {
 	mu sync.Mutex
 	// killed is the delegate.Call.Killed of the running batch, if any.
 	killed func()
+
+	// silent and blocked name the interfaces that startWaits leaves to another process.
+	silent, blocked []string
 }
 
 // attachAll leases addresses, adds the interfaces, reports the status and announces the addresses. It
@@ -57,6 +60,7 @@ func (t *transaction) attachAll(ctx context.Context, p *plan.Plan) ([]byte, erro
 	for i, r := range added {
 		t.announce(&p.Attachments[i], r)
 	}
+	t.startWaits()
 	if err := t.append(journal.Phase{Phase: journal.Done, Item: journal.WholeCall}); err != nil {
 		return nil, err
 	}
@@ -102,6 +106,7 @@ func (t *transaction) addAttachment(ctx context.Context, i int, a plan.Attachmen
 		}
 		return nil, interfaceError(&a, err)
 	}
+	t.yieldToTarget(&a)
 	return r, t.recordResult(i, a, r, t.identify(a.IfName))
 }
 
@@ -114,9 +119,11 @@ func (t *transaction) runAdd(ctx context.Context, i int, a plan.Attachment, leas
 	if err != nil {
 		return nil, err
 	}
-	t.silence(ctx, &a)
 	call := t.call(i, a, t.initialResult(a))
 	call.Network, call.Admit = conf, func(int) error { return t.syncIntent() }
+	if a.Silent() {
+		return t.addSilently(ctx, &a, call)
+	}
 	r, err := t.runner.Add(ctx, call)
 	if err != nil && wantsProbe(&a, leased) {
 		err = t.decline(ctx, &a, leased, err)

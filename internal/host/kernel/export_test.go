@@ -22,6 +22,9 @@ func SilenceFor(n *Netns, name string, timeout time.Duration) error {
 	return n.setSilent(name, true, timeout)
 }
 
+// YieldFor is Yield with another timeout.
+func YieldFor(n *Netns, name string, timeout time.Duration) error { return n.yield(name, timeout) }
+
 // MoveUnchecked skips Move's name check, to simulate losing the race.
 func MoveUnchecked(from Namespace, index int, to Namespace, name string) (Link, error) {
 	var moved Link

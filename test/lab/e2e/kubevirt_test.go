@@ -77,8 +77,8 @@ func TestKubeVirt(t *testing.T) {
 		t.Fatal("before the migration: ", err)
 	}
 	r.step("the VM runs on %s", source)
-	// Weft does not silence the source pod. An ARP request from it just after the migration would draw the
-	// connection back to it; see docs/guides/kubevirt.md.
+	// The source pod falls silent only when the target announces the address. An ARP request from it before
+	// that would draw the connection back to it.
 	launcher := r.get(r.kubectl("get", "pods", "--selector=kubevirt.io=virt-launcher", "--output=jsonpath={.items[0].metadata.name}"))
 	r.inNetwork(launcher, "ip", "neighbour", "change", lab.DataAddress, "dev", "eth0", "nud", "permanent")
 

@@ -29,6 +29,7 @@ type Agent struct {
 	asked     string
 	nads      map[string]string
 	migrating bool
+	primary   string // set by Launch
 
 	// Set by Report.
 	annotations map[string]string
@@ -83,6 +84,13 @@ func (a *Agent) Migrate(migrating bool) {
 	a.migrating = migrating
 }
 
+// Launch makes the pod a VM's launcher, with this network in place of the pod network.
+func (a *Agent) Launch(primary string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.primary = primary
+}
+
 // Network creates or updates a NAD.
 func (a *Agent) Network(name, config string) {
 	a.mu.Lock()
@@ -96,7 +104,10 @@ func (a *Agent) Pod(context.Context, string, string) (*plan.Pod, error) {
 	defer a.mu.Unlock()
 	annotations := map[string]string{plan.NetworksAnnotation: a.asked}
 	maps.Copy(annotations, a.annotations)
-	return &plan.Pod{Namespace: "default", Name: "pod-a", UID: "uid-1", Annotations: annotations, MigrationTarget: a.migrating}, nil
+	if a.primary != "" {
+		annotations[plan.DefaultNetworkAnnotation] = a.primary
+	}
+	return &plan.Pod{Namespace: "default", Name: "pod-a", UID: "uid-1", Annotations: annotations, Launcher: a.primary != "", MigrationTarget: a.migrating}, nil
 }
 
 // NAD implements planner.Source.

@@ -122,6 +122,16 @@ func (r *Runner) Add(ctx context.Context, c Call) (*results.Result, error) {
 	return out, nil
 }
 
+// AddIPAM runs ADD for the IPAM plugin of plugin i, with the input that plugin i would give it.
+func (r *Runner) AddIPAM(ctx context.Context, c Call, i int) (*results.Result, error) {
+	stdout, err := r.execute(ctx, &c, cmdAdd, i, c.Network.Plugins[i].IPAM, injected{runtimeConfig: c.RuntimeConfig})
+	if err != nil {
+		return nil, err
+	}
+	result, _, err := c.parseResult(i, stdout)
+	return result, err
+}
+
 // parseResult parses a plugin's ADD output and encodes it as the next plugin's prevResult.
 func (c *Call) parseResult(i int, stdout []byte) (result *results.Result, prev []byte, err error) {
 	failed := c.failure(cmdAdd, i, cnierr.Result)
