@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"path/filepath"
 	"sync"
 	"time"
 
@@ -108,8 +109,8 @@ func New(o Options, log *slog.Logger) (*Driver, error) {
 	d := &Driver{
 		cfg: o.Config, cluster: o.Cluster, records: o.Records, ready: o.Ready, recent: o.Recent, log: log, store: store,
 		teardown: newTeardown(o.Records), recovered: make(chan struct{}),
-		open: func(sysfs string) (Kernel, error) { return kernel.Open(sysfs) },
 	}
+	d.open = d.openKernel
 	d.ipam.Network = d.networkConfig
 	if d.ipam.Isolation, err = isolation(o.Config.CNI); err != nil {
 		return nil, err
@@ -119,6 +120,21 @@ func New(o Options, log *slog.Logger) (*Driver, error) {
 }
 
 func (d *Driver) String() string { return "network driver" }
+
+func (d *Driver) openKernel(sysfs string) (Kernel, error) {
+	host, err := kernel.Open(sysfs)
+	if err != nil {
+		return nil, err
+	}
+	host.Pods = func() []string {
+		paths, _ := filepath.Glob("/var/run/netns/*") //nolint:errcheck // the pattern is valid
+		for _, s := range d.records.Sandboxes() {     // some runtimes use another directory
+			paths = append(paths, s.Body.Sandbox.Netns)
+		}
+		return paths
+	}
+	return host, nil
+}
 
 // UseKernel replaces the real kernel with k. Call it before Run.
 func (d *Driver) UseKernel(k Kernel) {

@@ -175,7 +175,7 @@ func (c *Claims) RefreshCDI(rows []device.Allocation) error {
 	return nil
 }
 
-// refresh binds a prepared claim's recreated VFs again and updates its CDI spec.
+// refresh reapplies a prepared claim's lost settings, binds its recreated VFs again and updates its CDI spec.
 func (c *Claims) refresh(ctx context.Context, uid types.UID) error {
 	ctx, cancel := context.WithTimeout(ctx, setupTimeout)
 	defer cancel()
@@ -188,7 +188,7 @@ func (c *Claims) refresh(ctx context.Context, uid types.UID) error {
 		return nil
 	}
 	if err = errors.Join(c.repair(ctx, l), c.RefreshCDI(c.cfg.Store.OfClaim(uid))); err != nil {
-		c.cfg.Log.WarnContext(ctx, "cannot update a claim's device nodes; retrying", "claim", nameOf(l.body).String(), "error", err)
+		c.cfg.Log.WarnContext(ctx, "cannot restore a claim's settings or update its device nodes; retrying", "claim", nameOf(l.body).String(), "error", err)
 	}
 	return err
 }

@@ -5,6 +5,7 @@ package claim
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -22,6 +23,7 @@ const (
 	checkPause    = 2 * time.Second   // batches inventory changes
 	checkInterval = 20 * time.Second  // for changes inside pods, which the inventory does not show
 	healthTimeout = 3 * checkInterval // then the kubelet shows a device's health as unknown
+	carrierGrace  = 30 * time.Second  // a NIC that was just set up has to negotiate its link
 )
 
 // health holds the result of the last check of the prepared devices.
@@ -34,6 +36,10 @@ type health struct {
 type deviceHealth struct {
 	row   device.Allocation
 	fault string // why it cannot carry traffic
+	// repaired is a fault that this check has ended.
+	repaired string
+	// noCarrier is when a check first saw the pod's link without carrier, and no other fault.
+	noCarrier time.Time
 }
 
 func (h *health) load() (map[device.Key]deviceHealth, <-chan struct{}) {
@@ -88,13 +94,14 @@ func (c *Claims) checkDevices(ctx context.Context) error {
 		return err
 	}
 	now := map[device.Key]deviceHealth{}
+	before, _ := c.health.load()
 	var changes []deviceHealth
 	for _, row := range c.cfg.Store.Allocations() {
 		if c.reservations.notReadyError(row.ClaimUID) != nil {
 			continue
 		}
-		state := deviceHealth{row: row, fault: c.faultOf(row, links[row.Key()])}
-		if now[row.Key()] = state; state.fault != c.health.fault(row.ClaimUID, row.Key()) || links[row.Key()].Returned {
+		state := c.checkDevice(ctx, row, links[row.Key()], before[row.Key()])
+		if now[row.Key()] = state; state.fault != c.health.fault(row.ClaimUID, row.Key()) || state.repaired != "" || links[row.Key()].Returned {
 			changes = append(changes, state)
 		}
 	}
@@ -108,17 +115,37 @@ func (c *Claims) checkDevices(ctx context.Context) error {
 	return nil
 }
 
-func (c *Claims) faultOf(row device.Allocation, link device.Presence) string {
-	_, unread := row.PreparedDevice.(unknownDevice)
-	if m, ok := c.cfg.Managers[row.Manager].(device.Monitor); ok && !unread {
-		if err := m.Health(row); err != nil {
-			return err.Error()
+// checkDevice finds a device's fault, and reapplies a lost setting. last is the result of the previous check.
+func (c *Claims) checkDevice(ctx context.Context, row device.Allocation, link device.Presence, last deviceHealth) deviceHealth {
+	state := deviceHealth{row: row}
+	err := c.managerFault(row)
+	if lost := err; errors.Is(lost, device.ErrSettingLost) && c.refresh(ctx, row.ClaimUID) == nil {
+		if err = c.managerFault(row); err == nil {
+			state.repaired = lost.Error()
 		}
 	}
-	if link.Err != nil {
-		return "its interface is missing from the pod: " + truncate(link.Err).Error()
+	switch {
+	case err != nil:
+		state.fault = err.Error()
+	case link.Err != nil:
+		state.fault = "its interface is missing from the pod: " + truncate(link.Err).Error()
+	case link.NoCarrier && row.Config.LinkState != "disable":
+		if state.noCarrier = last.noCarrier; state.noCarrier.IsZero() || last.row.ClaimUID != row.ClaimUID {
+			state.noCarrier = time.Now()
+		}
+		if time.Since(state.noCarrier) >= carrierGrace {
+			state.fault = "its interface has no carrier; check its cable and switch port"
+		}
 	}
-	return ""
+	return state
+}
+
+func (c *Claims) managerFault(row device.Allocation) error {
+	_, unread := row.PreparedDevice.(unknownDevice)
+	if m, ok := c.cfg.Managers[row.Manager].(device.Monitor); ok && !unread {
+		return m.Health(row)
+	}
+	return nil
 }
 
 // reportHealth updates a claim's status, and emits an event on the claim and its pods.
@@ -127,6 +154,8 @@ func (c *Claims) reportHealth(ctx context.Context, state deviceHealth) {
 	typ, reason, message := corev1.EventTypeNormal, "DeviceRecovered", "works again"
 	if state.fault != "" {
 		typ, reason, message = corev1.EventTypeWarning, "DeviceUnhealthy", "cannot carry traffic: "+state.fault
+	} else if state.repaired != "" {
+		message += " after a repair: " + state.repaired
 	}
 	message = fmt.Sprintf("Device %s of claim %s %s", row.DeviceName, row.Claim, message)
 	c.cfg.Log.InfoContext(ctx, "the health of a prepared device changed", "claim", row.Claim.String(), "device", row.DeviceName, "reason", reason, "error", state.fault)

@@ -33,7 +33,11 @@ type watchedPod struct {
 
 func newWatchedPod(t *testing.T, parameters string) *watchedPod {
 	t.Helper()
-	w := newTestNode(t, equippedHost(t))
+	return watchPod(t, newTestNode(t, equippedHost(t)), parameters)
+}
+
+func watchPod(t *testing.T, w *testNode, parameters string) *watchedPod {
+	t.Helper()
 	p := &watchedPod{testNode: w, t: t, claimed: w.claim(deviceName(0), parameters), ns: w.kernel.AddNamespace("/run/netns/s1")}
 	w.mustPrepare(t, p.claimed)
 	must(t, w.attach(t, p.ns))

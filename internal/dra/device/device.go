@@ -126,10 +126,15 @@ type Monitor interface {
 	Health(row Allocation) error
 }
 
+// ErrSettingLost marks a fault from Monitor.Health that Repairer.Repair can end.
+var ErrSettingLost = errors.New("has lost a setting")
+
 // Presence is the result of looking for a device's link in its running pod.
 type Presence struct {
 	Returned bool  // it had left the pod, and was moved in again
 	Err      error // why it is missing
+	// NoCarrier means that it is up but has no carrier. A link that the pod has set down is its own affair.
+	NoCarrier bool
 }
 
 // Rereader is a Manager whose Setup and Free change devices faster than discovery publishes them.

@@ -70,7 +70,9 @@ func (h *Handover) Verify(ctx context.Context) (map[device.Key]device.Presence, 
 		}
 		if current := finishedIn(rec.State(), body.Namespace); notReady == nil && current != nil && h.running(rec.State(), *current) {
 			for _, row := range rows {
-				_, all[row.Key()] = h.ensurePresent(ctx, rec, *current, row)
+				link, presence := h.ensurePresent(ctx, rec, *current, row)
+				presence.NoCarrier = link.Up && !link.Running
+				all[row.Key()] = presence
 			}
 		}
 		return rec.Close()

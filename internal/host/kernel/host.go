@@ -20,6 +20,8 @@ import (
 // safe for concurrent use.
 type Host struct {
 	sysfs *os.Root
+	// Pods, if set, returns the paths of pods' network namespaces. Set it before the first call.
+	Pods func() []string
 }
 
 // Open returns a Host that uses the sysfs mounted at sysfsRoot.

@@ -111,12 +111,22 @@ func TestRestoreDetachesOnlyANewXDPProgram(t *testing.T) {
 }
 
 func TestHostLinksShowTheMacvlansOfPods(t *testing.T) {
+	t.Run("with a veth", func(t *testing.T) { showsMacvlan(t, true) })
+	t.Run("without a veth", func(t *testing.T) { showsMacvlan(t, false) })
+}
+
+func showsMacvlan(t *testing.T, veth bool) {
+	t.Helper()
 	m, p := tree(t, nil), kerneltest.Netns(t)
 	own, err := kernel.OpenNetns("/proc/thread-self/ns/net")
 	must(t, err)
 	defer own.Close()
-	must(t, own.AddVeth("to-pod", p, "eth0"))
-	defer own.RemoveLink("to-pod")
+	if veth {
+		must(t, own.AddVeth("to-pod", p, "eth0"))
+		defer own.RemoveLink("to-pod")
+	} else {
+		m.Pods = func() []string { return []string{"/missing", p.Path()} }
+	}
 	must(t, own.AddBridge("master0"))
 	defer own.RemoveLink("master0")
 	master, err := netlink.LinkByName("master0")

@@ -14,13 +14,17 @@ import (
 )
 
 // HostLinks is Links for the host, with Uppers that include the macvlans and similar links of pods. It
-// searches the namespaces for which the host has an ID, as it has for each with a veth to the host.
+// searches the namespaces for which the host has an ID, as it has for each with a veth to the host, and
+// those in Pods.
 func (h *Host) HostLinks() ([]Link, error) {
 	all, err := h.Links(Namespace{})
 	if err != nil {
 		return nil, err
 	}
 	return all, inside(Namespace{}, func(n *Netns) error {
+		if h.Pods != nil {
+			n.assignIDs(h.Pods())
+		}
 		ids, err := dump(n.namespaceIDs)
 		if err != nil {
 			return fmt.Errorf("list the network namespaces: %w", err)
@@ -40,6 +44,17 @@ func (h *Host) HostLinks() ([]Link, error) {
 		}
 		return wrap("find the host's namespace ID", err)
 	})
+}
+
+// assignIDs gives each namespace an ID, which ends with it. It skips those that have one or are gone.
+func (n *Netns) assignIDs(paths []string) {
+	const anyID = -1
+	for _, path := range paths {
+		if fd, err := unix.Open(path, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0); err == nil {
+			_ = n.handle.SetNetNsIdByFd(fd, anyID)
+			unix.Close(fd)
+		}
+	}
 }
 
 func (n *Netns) namespaceIDs() (ids []uint32, _ error) {

@@ -29,6 +29,9 @@ func (m *Manager) Health(row device.Allocation) error {
 	case f.Driver == "":
 		return fmt.Errorf("VF %s has no driver; bind it to %s", d.Addr, d.Driver)
 	}
+	if err := m.checkVLAN(f, int(row.Config.VLAN)); err != nil {
+		return err
+	}
 	pf, err := m.conf.Kernel.Function(f.PF)
 	if err != nil || len(pf.Netdevs) == 0 {
 		return err
@@ -38,6 +41,19 @@ func (m *Manager) Health(row device.Allocation) error {
 		return nil //nolint:nilerr // the PF was just renamed
 	}
 	return checkPF(link)
+}
+
+// checkVLAN fails if a VF has left its claim's VLAN. Other settings are not compared, because drivers round
+// rates, and a trusted pod may change its MAC.
+func (m *Manager) checkVLAN(f kernel.Function, want int) error {
+	if want == 0 {
+		return nil
+	}
+	// A VF cannot be read while it resets.
+	if vf, err := m.conf.Kernel.VF(f.PF, f.VFID); err == nil && vf.VLAN != want {
+		return fmt.Errorf("VF %s %w: its PF has vlan %d for it instead of %d", f.Addr, device.ErrSettingLost, vf.VLAN, want)
+	}
+	return nil
 }
 
 // checkPF fails if a PF's link is down or has no carrier, which cuts its VFs off from the network. It
