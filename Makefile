@@ -203,7 +203,7 @@ e2e-api: ## run the tests that need a real API server
 	cd $(LAB) && $(TEST) $(E2E) ./api/...
 
 # Scenarios that only e2e-full runs.
-LONG := TestTutorial|TestExamples|TestDeviceExamples|TestChaos|TestDiagnosis|TestCilium|TestKubeVirt|TestUnlikeNodes|TestServices|TestPrimaryNetwork|TestClaimAddresses|TestIPAM|TestIPAMEdits|TestLostLeasedInterface|TestLostBondAndVLAN|TestLaptop|TestUpgrade|TestOrphan|TestTwoMachines|TestWorkloadClaims|TestMigrationThinMultus|TestMigrationThickMultus|TestAppArmor|TestHelmRemoval|TestWhereaboutsTakeover|TestObservedAddresses
+LONG := TestTutorial|TestExamples|TestDeviceExamples|TestChaos|TestDiagnosis|TestCilium|TestKubeVirt|TestUnlikeNodes|TestServices|TestPrimaryNetwork|TestClaimAddresses|TestIPAM|TestIPAMEdits|TestLostLeasedInterface|TestLostBondAndVLAN|TestLaptop|TestUpgrade|TestOrphan|TestTwoMachines|TestWorkloadClaims|TestSharedRDMA|TestMigrationThinMultus|TestMigrationThickMultus|TestAppArmor|TestHelmRemoval|TestWhereaboutsTakeover|TestObservedAddresses
 
 .PHONY: e2e
 e2e: e2e-node e2e-machine ## run the scenarios with real pods on real nodes (NODES=1)
@@ -217,7 +217,7 @@ e2e-machine: ## run the scenarios on a VM node with an emulated SR-IOV NIC
 	cd $(LAB) && $(TEST) $(E2E) -run '^TestMachine$$' ./e2e/...
 
 # Scenarios that emulate a VM as a node. TestDeviceExamples does too, but needs two nodes.
-EMULATED := TestMachine|TestTwoMachines|TestWorkloadClaims|TestAppArmor|TestCilium|TestLostBondAndVLAN|TestKubeVirt|TestUpgrade
+EMULATED := TestMachine|TestTwoMachines|TestWorkloadClaims|TestSharedRDMA|TestAppArmor|TestCilium|TestLostBondAndVLAN|TestKubeVirt|TestUpgrade
 
 # The parts are independent, so each runs alone and make -k continues after a failure.
 FULL := $(addprefix e2e-full-,nodes machines two-nodes containerd api kubevirt istio)

@@ -92,6 +92,18 @@ type DeviceManagerConfigs struct {
 	//
 	// +optional
 	HostNIC *HostNICConfig `json:"hostNIC,omitempty"`
+	// RDMA advertises InfiniBand and other RDMA devices, without their network links.
+	//
+	// +optional
+	RDMA *RDMAConfig `json:"rdma,omitempty"`
+}
+
+// RDMAConfig configures the device manager for RDMA devices.
+type RDMAConfig struct {
+	// Enabled turns the manager on.
+	//
+	// +optional
+	Enabled bool `json:"enabled,omitempty"`
 }
 
 // HostNICConfig configures the device manager for whole host interfaces.
@@ -186,11 +198,16 @@ type DevicePool struct {
 	//
 	// +optional
 	AllowTrust bool `json:"allowTrust,omitempty"`
+	// Shared lets any number of claims use each device at once. The filter's deviceManagers must be
+	// [rdma], and the cluster needs the feature gate DRAConsumableCapacity.
+	//
+	// +optional
+	Shared bool `json:"shared,omitempty"`
 }
 
 // DeviceFilter matches a device if every non-empty field contains the device's exact value.
 type DeviceFilter struct {
-	// DeviceManagers matches the device manager: sr-iov, host-nic or dummy.
+	// DeviceManagers matches the device manager: sr-iov, host-nic, rdma or dummy.
 	//
 	// +optional
 	// +listType=set

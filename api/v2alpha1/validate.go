@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -167,6 +168,9 @@ func validatePools(at *field.Path, pools []DevicePool) field.ErrorList {
 			continue
 		}
 		errs = append(errs, p.Filter.validate(at.Child("filter"))...)
+		if p.Shared && !slices.Equal(p.Filter.DeviceManagers, []string{"rdma"}) {
+			errs = append(errs, field.Invalid(at.Child("shared"), true, "needs filter.deviceManagers: [rdma], because a link can be in only one pod"))
+		}
 		for j, link := range p.Filter.IfNames {
 			if first, seen := links[link]; !seen {
 				links[link] = i
@@ -256,7 +260,7 @@ func checkLinkName(name string) string {
 
 func manager(at *field.Path, name string) field.ErrorList {
 	if name == "" || len(name) > MaxDriverName {
-		return field.ErrorList{field.Invalid(at, name, "must be the name of a device manager: sr-iov, dummy, host-nic")}
+		return field.ErrorList{field.Invalid(at, name, "must be the name of a device manager: sr-iov, dummy, host-nic, rdma")}
 	}
 	return nil
 }

@@ -104,7 +104,7 @@ func TestValidateRefuses(t *testing.T) {
 			`spec.pools[2].filter.ifNames[1]: Invalid value: "e0": already listed in pools[1] ("b"); a device can be in only one pool`,
 		}},
 		{`pools: [{name: a, filter: {deviceManagers: [""], ifNames: ["a b"], pfNames: ["a:b", x, x], parentIfNames: ["a/b"], pciAddrs: ["03:00.1", "0000:0A:00.1", "0000:03:20.0"], vendorIDs: [15b3, "0x15B3"], deviceIDs: ["0x1"]}}]`, []string{
-			`spec.pools[0].filter.deviceManagers[0]: Invalid value: "": must be the name of a device manager: sr-iov, dummy, host-nic`,
+			`spec.pools[0].filter.deviceManagers[0]: Invalid value: "": must be the name of a device manager: sr-iov, dummy, host-nic, rdma`,
 			`spec.pools[0].filter.ifNames[0]: Invalid value: "a b": ` + link,
 			`spec.pools[0].filter.pfNames[0]: Invalid value: "a:b": ` + link,
 			`spec.pools[0].filter.pfNames[2]: Duplicate value: "x"`,

@@ -248,7 +248,7 @@ func All() []Rule { //nolint:funlen // a table
 			"give each device its own request and podIfName, or remove podIfName",
 		},
 		{
-			EmptyDevicePool, Warning, "A pool of the network driver has no filter, or names an unknown device manager.",
+			EmptyDevicePool, Warning, "A pool of the network driver has no filter, or names an unknown device manager, or rdma while that is disabled.",
 			"correct the pool's filter",
 		},
 	}

@@ -14,7 +14,6 @@ import (
 
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/dra/device"
-	"github.com/weftnet/weft/internal/dra/provider/sriov"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/wake"
 )
@@ -101,7 +100,7 @@ func (d *Driver) InUse(addr kernel.PCIAddr) (bool, string) {
 		return true, "possibly a claim (the agent is still loading its records)"
 	}
 	for _, row := range d.store.Allocations() {
-		if vf, ok := row.PreparedDevice.(sriov.Device); ok && vf.Addr == addr {
+		if device.FunctionOf(row.PreparedDevice) == addr {
 			return true, "claim " + row.Claim.String()
 		}
 	}

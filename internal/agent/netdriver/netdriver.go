@@ -35,6 +35,7 @@ import (
 	"github.com/weftnet/weft/internal/dra/kubelet"
 	"github.com/weftnet/weft/internal/dra/provider/dummy"
 	"github.com/weftnet/weft/internal/dra/provider/hostnic"
+	"github.com/weftnet/weft/internal/dra/provider/rdma"
 	"github.com/weftnet/weft/internal/dra/provider/sriov"
 	"github.com/weftnet/weft/internal/dra/publish"
 	"github.com/weftnet/weft/internal/dra/state"
@@ -51,6 +52,7 @@ type Kernel interface {
 	sriov.Kernel
 	dummy.Kernel
 	hostnic.Kernel
+	rdma.Kernel
 	handover.Kernel
 	CheckSysctl(s kernel.Sysctl) error
 	io.Closer
@@ -102,7 +104,7 @@ type Options struct {
 
 // New returns a Driver. It does not touch the node before Run.
 func New(o Options, log *slog.Logger) (*Driver, error) {
-	store, err := state.New(log, device.SRIOV, device.Dummy, device.HostNIC)
+	store, err := state.New(log, device.SRIOV, device.Dummy, device.HostNIC, device.RDMA)
 	if err != nil {
 		return nil, fmt.Errorf("create the network driver's tables: %w", err)
 	}
@@ -294,11 +296,13 @@ func (d *Driver) buildManagers(r *components) []driver.Kind {
 		Kernel: r.host, Report: report("host NIC"), Log: d.log,
 		Prepared: func(name string) bool { return len(d.store.OfDevice(name)) > 0 },
 	})
-	r.managers = map[device.ManagerType]device.Manager{device.SRIOV: vfs, device.Dummy: dummies, device.HostNIC: nics}
+	hcas := rdma.New(rdma.Config{Kernel: r.host, Report: report("RDMA"), Log: d.log})
+	r.managers = map[device.ManagerType]device.Manager{device.SRIOV: vfs, device.Dummy: dummies, device.HostNIC: nics, device.RDMA: hcas}
 	return []driver.Kind{
 		{Manager: vfs, Configure: func(c v2alpha1.DeviceManagerConfigs) { vfs.Configure(valueOf(c.SRIOV)) }},
 		{Manager: dummies, Configure: func(c v2alpha1.DeviceManagerConfigs) { dummies.Configure(valueOf(c.Dummy)) }},
 		{Manager: nics, Configure: func(c v2alpha1.DeviceManagerConfigs) { nics.Configure(valueOf(c.HostNIC)) }},
+		{Manager: hcas, Configure: func(c v2alpha1.DeviceManagerConfigs) { hcas.Configure(valueOf(c.RDMA)) }},
 	}
 }
 

@@ -145,7 +145,7 @@ func shareable(all []device.Allocation, s handover.Sandbox) []device.Allocation 
 	hostNetwork := s.ID != "" && s.Namespace == ""
 	return slices.DeleteFunc(all, func(a device.Allocation) bool {
 		vf, ok := a.PreparedDevice.(sriov.Device)
-		hasLink := !ok || !device.Linkless(vf.Driver)
+		hasLink := a.Manager != device.RDMA && (!ok || !device.Linkless(vf.Driver))
 		return a.Unrestored || hostNetwork && hasLink || s.PodNamespace != "" && s.PodNamespace != a.Claim.Namespace
 	})
 }

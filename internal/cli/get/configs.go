@@ -69,6 +69,9 @@ func enabledManagers(m *v2alpha1.DeviceManagerConfigs) []string {
 	if m.HostNIC != nil && m.HostNIC.Enabled {
 		names = append(names, "host-nic")
 	}
+	if m.RDMA != nil && m.RDMA.Enabled {
+		names = append(names, "rdma")
+	}
 	if m.Dummy != nil && m.Dummy.Enabled {
 		names = append(names, "dummy")
 	}

@@ -91,7 +91,7 @@ spec:
 		"n.yaml:8: warning: " + object + "spec.publishInterval: is an unknown field and has no effect",
 		"n.yaml:18: warning: " + object + "spec.deviceManagerConfigs.macvlan: is an unknown field and has no effect",
 		"n.yaml:21: warning: " + object + "spec.pools[0]: has no filter, so it is empty and not published; use filter: {} to select all devices",
-		"n.yaml:30: warning: " + object + `spec.pools[3].filter.deviceManagers[0]: "sriov" matches no device; the device managers are sr-iov, host-nic and dummy`,
+		"n.yaml:30: warning: " + object + `spec.pools[3].filter.deviceManagers[0]: "sriov" matches no device; the device managers are sr-iov, host-nic, rdma and dummy`,
 	}
 	compareFindings(t, want, got)
 }

@@ -51,7 +51,7 @@ func (c *Claims) kubeletDevices(claim *resourceapi.ResourceClaim, driver string,
 			d := l.body.Devices[i]
 			row, _ := c.row(claim.UID, d)
 			out.Metadata = c.metadata(row, l.prepared[i])
-			required = required || vfioParameter(d.Config) != ""
+			required = required || vfioParameter(d.Config) != "" || row.Manager == device.RDMA
 			if edits := (cdi.ContainerEdits{Env: env[i], DeviceNodes: c.deviceNodes(row)}); len(edits.Env)+len(edits.DeviceNodes) > 0 {
 				name := cdiName(row)
 				spec.Devices = append(spec.Devices, cdi.Device{Name: name, ContainerEdits: edits})
@@ -140,6 +140,7 @@ func (c *Claims) metadata(row device.Allocation, prepared record.Prepared) *kube
 		maps.Copy(all, found.Attributes())
 	}
 	maps.Copy(all, row.PreparedDevice.Attributes())
+	delete(all, device.AttributePortState) // it would become stale
 	for name, value := range all {
 		out.Attributes[string(name)] = value
 	}

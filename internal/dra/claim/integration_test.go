@@ -81,11 +81,12 @@ func (tn *testNode) start(t *testing.T) {
 	nics.Configure(v2alpha1.HostNICConfig{Enabled: true, IfNames: []string{"eth1"}})
 	managers := map[device.ManagerType]device.Manager{
 		device.HostNIC: nics,
+		device.RDMA:    tn.rdmaManager(log),
 		device.SRIOV:   hookedManager{sriov.New(sriov.Config{Spec: v2alpha1.SRIOVConfig{Enabled: true}, Kernel: tn.kernel, Provisioned: noRecords{}, Log: log}), tn},
 		device.Dummy:   dummy.New(dummy.Config{Spec: v2alpha1.DummyConfig{Enabled: true, Count: 3}, Kernel: tn.kernel, Log: log}),
 	}
 	var err error
-	if tn.rows, err = state.New(log, device.SRIOV, device.Dummy, device.HostNIC); err != nil {
+	if tn.rows, err = state.New(log, device.SRIOV, device.Dummy, device.HostNIC, device.RDMA); err != nil {
 		t.Fatal(err)
 	}
 	if tn.handover, err = handover.New(handover.Config{

@@ -17,6 +17,7 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/record"
+	"github.com/weftnet/weft/internal/host/kernel"
 )
 
 // claimPlan is the result of validating a claim without touching its devices.
@@ -33,9 +34,25 @@ type deviceUse struct {
 	pod      types.UID
 	device   string
 	share    string
+	manager  device.ManagerType
+	function kernel.PCIAddr
 	ifName   string // name in the pod; empty if unknown
 	explicit bool   // ifName is from podIfName, not the host name
 	vfio     bool   // the claim binds the device to vfio-pci
+}
+
+func newDeviceUse(claim types.NamespacedName, uid, pod types.UID, d record.Device) deviceUse {
+	var dev struct{ Addr kernel.PCIAddr } // see device.OnFunction
+	_ = json.Unmarshal(d.Dev, &dev)       // Dev is empty after a failed validation
+	return deviceUse{claim: claim, uid: uid, pod: pod, device: d.Name, share: d.ShareID, manager: device.ManagerType(d.Manager), function: dev.Addr}
+}
+
+// excludes reports whether the two uses cannot exist at once.
+func (u deviceUse) excludes(other deviceUse) bool {
+	if u.device == other.device {
+		return u.share == "" || other.share == "" || u.share == other.share
+	}
+	return u.function != "" && u.function == other.function && u.manager != other.manager
 }
 
 // planInput is the node state that a claim is validated against.
@@ -108,7 +125,7 @@ func plan(claim *resourceapi.ResourceClaim, v planInput) (claimPlan, error) {
 	errs := entryErrors(v.entries, name, results)
 	for _, result := range results {
 		d, dev, err := planDevice(claim, result, v)
-		mine := deviceUse{claim: name, uid: claim.UID, pod: pod, device: d.Name, share: d.ShareID}
+		mine := newDeviceUse(name, claim.UID, pod, d)
 		if err != nil || dev == nil {
 			// Another claim's driver or pod can make the device look unusable until it is released.
 			errs = append(errs, err, checkConflict(mine, d.Request, v.uses))
@@ -245,7 +262,7 @@ func checkConflict(mine deviceUse, request string, uses []deviceUse) error {
 		if u.uid == mine.uid {
 			continue
 		}
-		if u.device == mine.device && (u.share == "" || mine.share == "" || u.share == mine.share) {
+		if u.excludes(mine) {
 			return &BusyError{Claim: mine.claim, Request: request, Device: mine.device, Owner: u.claim, OwnerUID: u.uid}
 		}
 		if u.pod == mine.pod && mine.ifName != "" && u.ifName == mine.ifName {

@@ -48,6 +48,7 @@ func (r *reservations) plan(claim *resourceapi.ResourceClaim, v planInput, rows 
 	for _, a := range rows() {
 		u := deviceUse{
 			claim: a.Claim, uid: a.ClaimUID, pod: a.PodUID, device: a.DeviceName, share: a.ShareID, explicit: a.Config.PodIfName != "",
+			manager: a.Manager, function: device.FunctionOf(a.PreparedDevice),
 		}
 		if a.PodUID == pod { // names can only collide within one pod
 			u.ifName = r.name(a.Manager, a.PreparedDevice, a.Config, a.Saved)
@@ -67,10 +68,9 @@ func (r *reservations) plan(claim *resourceapi.ResourceClaim, v planInput, rows 
 
 func uses(c record.Claim) (all []deviceUse) {
 	for _, d := range c.Devices {
-		all = append(all, deviceUse{
-			claim: nameOf(c), uid: types.UID(c.UID), pod: podOf(c), device: d.Name, share: d.ShareID,
-			ifName: d.Config.PodIfName, explicit: d.Config.PodIfName != "",
-		})
+		u := newDeviceUse(nameOf(c), types.UID(c.UID), podOf(c), d)
+		u.ifName, u.explicit = d.Config.PodIfName, d.Config.PodIfName != ""
+		all = append(all, u)
 	}
 	return all
 }

@@ -24,6 +24,8 @@ const (
 	SRIOV   ManagerType = "sr-iov"
 	Dummy   ManagerType = "dummy"
 	HostNIC ManagerType = "host-nic"
+	// RDMA has devices without a link, which only CDI gives to containers.
+	RDMA ManagerType = "rdma"
 )
 
 // Attributes are ResourceSlice attributes. Unqualified names are in the driver's domain.
@@ -31,6 +33,9 @@ type Attributes map[resourceapi.QualifiedName]resourceapi.DeviceAttribute
 
 // AttributeDeviceID is the NPWG attribute for the PCI address that a NAD's plugin receives as deviceID.
 const AttributeDeviceID resourceapi.QualifiedName = "k8s.cni.cncf.io/deviceID"
+
+// AttributePortState is the state of an RDMA device's port.
+const AttributePortState resourceapi.QualifiedName = "portState"
 
 // Device is an immutable snapshot of one device. Its JSON is stored in records and claim statuses, and
 // decoded by Manager.RestoreDevice.
@@ -53,6 +58,20 @@ type Grouped interface {
 	// Group returns a name such as "IOMMU group 7", or "". If whole is true, no other pod may use a
 	// device of the group.
 	Group() (name string, whole bool)
+}
+
+// OnFunction is implemented by devices that can belong to a PCI function, which their JSON has under the key
+// Addr. Two managers can find the same function, but only one may give it to pods.
+type OnFunction interface {
+	Function() kernel.PCIAddr
+}
+
+// FunctionOf returns a device's PCI function, or "".
+func FunctionOf(dev Device) kernel.PCIAddr {
+	if d, ok := dev.(OnFunction); ok {
+		return d.Function()
+	}
+	return ""
 }
 
 // Conditional is implemented by devices that can be present but unusable.

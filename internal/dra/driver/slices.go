@@ -46,7 +46,7 @@ type desiredSlices struct {
 	failed  wake.Signal // the helper reported an error
 
 	mu      sync.Mutex
-	devices map[string]bool // "pool/device"; nil before the first publication
+	devices map[string]bool // "pool/device" to whether it is shared; nil before the first publication
 	lastErr error
 }
 
@@ -68,7 +68,7 @@ func (d *desiredSlices) set(resources resourceslice.DriverResources) {
 	for pool, p := range resources.Pools {
 		for _, s := range p.Slices {
 			for _, dev := range s.Devices {
-				devices[pool+"/"+dev.Name] = true
+				devices[pool+"/"+dev.Name] = dev.AllowMultipleAllocations != nil
 			}
 		}
 	}
@@ -82,15 +82,21 @@ func (d *desiredSlices) set(resources resourceslice.DriverResources) {
 func (d *desiredSlices) missing(has []resourceapi.ResourceSlice) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	left, more := maps.Clone(d.devices), 0
+	left, more, unshared := maps.Clone(d.devices), 0, map[string]bool{}
 	for _, s := range has {
 		for _, dev := range s.Spec.Devices {
 			key := s.Spec.Pool.Name + "/" + dev.Name
-			if !d.devices[key] {
+			if shared, wanted := d.devices[key]; !wanted {
 				more++
+			} else if shared && dev.AllowMultipleAllocations == nil {
+				unshared[s.Spec.Pool.Name] = true
 			}
 			delete(left, key)
 		}
+	}
+	if len(left) == 0 && more == 0 && len(unshared) > 0 {
+		return fmt.Errorf("each device of the shared pools %q serves only one claim, because the API server drops allowMultipleAllocations; "+
+			"turn on the feature gate DRAConsumableCapacity, the default since Kubernetes 1.36, and restart weft-agent", slices.Sorted(maps.Keys(unshared)))
 	}
 	if d.devices == nil || len(left) == 0 && more == 0 {
 		d.lastErr = nil

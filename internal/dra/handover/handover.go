@@ -309,6 +309,7 @@ func (h *Handover) rows(podUID string, filed bool) (rows []device.Allocation, er
 		switch {
 		case m == nil:
 			return nil, fmt.Errorf("device %s of pool %s: unsupported device manager %q", row.DeviceName, row.Pool, row.Manager)
+		case row.Manager == device.RDMA: // nothing to hand over
 		case filed == (len(m.Nodes(row.PreparedDevice)) > 0):
 			rows = append(rows, row)
 		}

@@ -49,10 +49,11 @@ const (
 	PoolGone           Kind = "pool_gone"          // a prepared device's pool was removed
 	ForeignAllocations Kind = "elsewhere"          // a device is allocated under another driver or pool name
 	Unavailable        Kind = "unavailable"        // Prepare would reject the device
+	Overlap            Kind = "overlap"            // another manager offers the device's PCI function
 )
 
-// NeedsAction reports whether an administrator must act. Other problems resolve themselves.
-func (k Kind) NeedsAction() bool { return k != PoolGone && k != ForeignAllocations }
+// NeedsAction reports whether an administrator must act. Other problems are harmless or resolve themselves.
+func (k Kind) NeedsAction() bool { return k != PoolGone && k != ForeignAllocations && k != Overlap }
 
 // Problem describes a device or pool that is not published as configured.
 type Problem struct {
@@ -90,13 +91,14 @@ func build(c Config, devices []device.Device, allocations []device.Allocation, b
 	assigned := pool.Assign(devices, allocations, c.Pools)
 	problems := assignmentProblems(assigned)
 	limits, held, unusable := newLimits(c.Driver), heldElsewhere(c, allocations), unavailable(devices, allocations)
+	overlapping := overlaps(assigned.Pools, allocations)
 	for _, name := range slices.Sorted(maps.Keys(assigned.Pools)) {
 		slicePool := device.SlicePool(c.Node, name)
 		if reason := checkPool(name, slicePool); reason != "" {
 			problems = append(problems, Problem{Kind: PoolInvalid, Pool: name, Reason: reason})
 			continue
 		}
-		p := poolBuilder{config: c, name: name, limits: limits, held: held, unusable: unusable, before: attributesOf(before.Pools[slicePool])}
+		p := poolBuilder{config: c, name: name, limits: limits, held: held, unusable: unusable, overlaps: overlapping, before: attributesOf(before.Pools[slicePool])}
 		out.Pools[slicePool] = resourceslice.Pool{Slices: split(p.devices(assigned.Pools[name]))}
 		problems = append(problems, p.problems...)
 	}
@@ -113,6 +115,7 @@ type poolBuilder struct {
 	limits   limits
 	held     map[string]string            // see heldElsewhere
 	unusable map[string]string            // see unavailable
+	overlaps map[string]string            // see overlaps
 	before   map[string]device.Attributes // already validated attributes, by device
 	problems []Problem
 }
@@ -122,11 +125,19 @@ func (p *poolBuilder) devices(assigned []device.Device) []resourceapi.Device {
 	if reason != "" {
 		p.problem(AttributeLeftOut, "", reason)
 	}
+	var multiple *bool
+	if isShared(p.config.Pools, p.name) {
+		multiple = new(true)
+	}
 	offered := make([]resourceapi.Device, 0, len(assigned))
 	for _, d := range assigned {
 		name := d.Name()
 		if how, held := p.held[name]; held {
 			p.problem(ForeignAllocations, name, "already allocated "+how)
+			continue
+		}
+		if why := p.overlaps[name]; why != "" {
+			p.problem(Overlap, name, why)
 			continue
 		}
 		if why := p.unusable[name]; why != "" {
@@ -136,10 +147,10 @@ func (p *poolBuilder) devices(assigned []device.Device) []resourceapi.Device {
 		of, manager := d.Attributes(), string(d.Manager())
 		own[AttributeManager] = resourceapi.DeviceAttribute{StringValue: &manager}
 		if before, ok := p.before[name]; ok && isMerged(before, of, own) {
-			offered = append(offered, resourceapi.Device{Name: name, Attributes: before})
+			offered = append(offered, resourceapi.Device{Name: name, Attributes: before, AllowMultipleAllocations: multiple})
 			continue
 		}
-		entry := resourceapi.Device{Name: name, Attributes: merged(of, own)}
+		entry := resourceapi.Device{Name: name, Attributes: merged(of, own), AllowMultipleAllocations: multiple}
 		if reason := p.limits.checkDevice(entry); reason != "" {
 			p.problem(DeviceInvalid, name, reason)
 			continue
@@ -167,8 +178,8 @@ func unavailable(devices []device.Device, allocations []device.Allocation) map[s
 	return why
 }
 
-// heldElsewhere returns devices allocated under another pool or driver name, which the scheduler would
-// consider free.
+// heldElsewhere returns devices allocated under another pool or driver name, or as shares in a pool that
+// is no longer shared. The scheduler would consider them free.
 func heldElsewhere(c Config, allocations []device.Allocation) map[string]string {
 	held := make(map[string]string, len(c.ForeignAllocations))
 	for name, pool := range c.ForeignAllocations {
@@ -177,9 +188,15 @@ func heldElsewhere(c Config, allocations []device.Allocation) map[string]string 
 	for _, a := range allocations {
 		if driver := cmp.Or(a.Driver, v2alpha1.DefaultDriverName); driver != c.Driver {
 			held[a.DeviceName] = fmt.Sprintf("by driver %q", driver)
+		} else if a.ShareID != "" && !isShared(c.Pools, a.Pool) {
+			held[a.DeviceName] = "while its pool was shared"
 		}
 	}
 	return held
+}
+
+func isShared(pools []v2alpha1.DevicePool, name string) bool {
+	return slices.ContainsFunc(pools, func(p v2alpha1.DevicePool) bool { return p.Name == name && p.Shared })
 }
 
 func (p *poolBuilder) problem(kind Kind, device, reason string) {

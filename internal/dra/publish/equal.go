@@ -20,7 +20,7 @@ func equal(a, b resourceslice.DriverResources) bool {
 	return maps.EqualFunc(a.Pools, b.Pools, func(a, b resourceslice.Pool) bool {
 		return slices.EqualFunc(a.Slices, b.Slices, func(a, b resourceslice.Slice) bool {
 			return slices.EqualFunc(a.Devices, b.Devices, func(a, b resourceapi.Device) bool {
-				return a.Name == b.Name && equalAttributes(a.Attributes, b.Attributes)
+				return a.Name == b.Name && equalPointer(a.AllowMultipleAllocations, b.AllowMultipleAllocations) && equalAttributes(a.Attributes, b.Attributes)
 			})
 		})
 	})

@@ -41,10 +41,19 @@ func config(object string, err error, node *v2alpha1.CiliumNetworkDriverNodeConf
 			continue
 		}
 		for j, manager := range p.Filter.DeviceManagers {
-			if manager != "sr-iov" && manager != "dummy" && manager != "host-nic" {
-				found = append(found, rule.EmptyDevicePool.At(object, at.Child("filter", "deviceManagers").Index(j).String(),
-					strconv.Quote(manager)+" matches no device; the device managers are sr-iov, host-nic and dummy"))
+			var why string
+			switch m := node.DeviceManagerConfigs; manager {
+			case "sr-iov", "dummy", "host-nic":
+				continue
+			case "rdma":
+				if m != nil && m.RDMA != nil && m.RDMA.Enabled {
+					continue
+				}
+				why = "set deviceManagerConfigs.rdma.enabled"
+			default:
+				why = "the device managers are sr-iov, host-nic, rdma and dummy"
 			}
+			found = append(found, rule.EmptyDevicePool.At(object, at.Child("filter", "deviceManagers").Index(j).String(), strconv.Quote(manager)+" matches no device; "+why))
 		}
 	}
 	return found

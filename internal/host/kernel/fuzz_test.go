@@ -57,6 +57,7 @@ func TestOfDevices(t *testing.T) {
 	}{
 		{event("add@/devices/x/net/eth0", "ACTION=add", "SUBSYSTEM=net", "INTERFACE=eth0"), true},
 		{event("bind@/devices/x", "ACTION=bind", "SUBSYSTEM=pci", "PCI_CLASS=20000"), true},
+		{event("add@/devices/x", "ACTION=add", "SUBSYSTEM=infiniband_verbs"), true},
 		{event("add@/devices/x", "ACTION=add", "SUBSYSTEM=block"), false},
 		{event("add@/devices/x", "ACTION=add", "SUBSYSTEM=network"), false},
 		{event("add@SUBSYSTEM=net"), false},
@@ -68,13 +69,14 @@ func TestOfDevices(t *testing.T) {
 	}
 }
 
-// FuzzUevent checks that only network and PCI events match.
+// FuzzUevent checks that only network, PCI and RDMA events match.
 func FuzzUevent(f *testing.F) {
 	f.Add([]byte("add@/devices/x\x00SUBSYSTEM=net\x00"))
 	f.Add([]byte("SUBSYSTEM=pci"))
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, event []byte) {
-		if kernel.OfDevices(event) && !bytes.Contains(event, []byte("SUBSYSTEM=net")) && !bytes.Contains(event, []byte("SUBSYSTEM=pci")) {
+		if kernel.OfDevices(event) && !bytes.Contains(event, []byte("SUBSYSTEM=net")) && !bytes.Contains(event, []byte("SUBSYSTEM=pci")) &&
+			!bytes.Contains(event, []byte("SUBSYSTEM=infiniband")) {
 			t.Errorf("%q", event)
 		}
 	})

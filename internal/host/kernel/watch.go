@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Watch calls changed once after subscribing, then on every link or address change, network or PCI uevent,
+// Watch calls changed once after subscribing, then on every link or address change, network, PCI or RDMA uevent,
 // and lost message. changed should only trigger a rescan. Watch returns nil when ctx is done, or an
 // error if a socket fails.
 func (h *Host) Watch(ctx context.Context, changed func()) error {
@@ -75,12 +75,12 @@ func readEvents(file *os.File, changed func(), matters func([]byte) bool) error 
 	}
 }
 
-// isDeviceEvent matches network and PCI uevents. A uevent is "ACTION@path" followed by NUL-separated
+// isDeviceEvent matches network, PCI and RDMA uevents. A uevent is "ACTION@path" followed by NUL-separated
 // NAME=value pairs.
 func isDeviceEvent(event []byte) bool {
 	for part := range bytes.SplitSeq(event, []byte{0}) {
 		if kind, ok := bytes.CutPrefix(part, []byte("SUBSYSTEM=")); ok {
-			return string(kind) == "net" || string(kind) == "pci"
+			return string(kind) == "net" || string(kind) == "pci" || bytes.HasPrefix(kind, []byte("infiniband"))
 		}
 	}
 	return false

@@ -87,7 +87,7 @@ func (r *machineRig) staticAddresses() {
 
 // dpdk has dpdk-testpmd answer another pod's pings from a non-privileged container.
 func (r *machineRig) dpdk() {
-	r.installTestpmd()
+	r.install("dpdk", r.testpmdFiles())
 	r.create("peer", "", claiming("peer"), defaultCapabilities)
 	r.create("dpdk", "", claiming("dpdk"), func(pod *corev1.Pod) {
 		c := &pod.Spec.Containers[0]
@@ -126,17 +126,17 @@ func (r *rig) testpmdFiles() map[string]string {
 	return files
 }
 
-// installTestpmd copies testpmdFiles to /opt/dpdk in the VM.
-func (r *machineRig) installTestpmd() {
-	dir := filepath.Join(r.machine.Logs, "dpdk") // the VM can read its log directory
+// install copies files, as vm.Program returns them, into the directory /opt/NAME of the VM.
+func (r *machineRig) install(name string, files map[string]string) {
+	dir := filepath.Join(r.machine.Logs, name) // the VM can read its log directory
 	defer os.RemoveAll(dir)
-	for to, from := range r.testpmdFiles() {
+	for to, from := range files {
 		data, err := os.ReadFile(from)
 		if err := errors.Join(err, os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, filepath.Base(to)), data, 0o755)); err != nil {
 			r.t.Fatal(err)
 		}
 	}
-	r.on("cp -r /share/log/" + r.machine.Name + "/dpdk /opt/")
+	r.on("cp -r /share/log/" + r.machine.Name + "/" + name + " /opt/")
 }
 
 // wholeNIC claims the PF itself, once it has no VFs and is down.

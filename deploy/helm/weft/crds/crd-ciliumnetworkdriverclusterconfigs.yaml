@@ -156,6 +156,14 @@ spec:
                             type: array
                             x-kubernetes-list-type: set
                         type: object
+                      rdma:
+                        description: RDMA advertises InfiniBand and other RDMA devices,
+                          without their network links.
+                        properties:
+                          enabled:
+                            description: Enabled turns the manager on.
+                            type: boolean
+                        type: object
                       sriov:
                         description: SRIOV advertises SR-IOV virtual functions (VFs).
                         properties:
@@ -273,7 +281,7 @@ spec:
                                 rule: self.all(i, i.matches('^0x[0-9a-f]{4}$'))
                             deviceManagers:
                               description: 'DeviceManagers matches the device manager:
-                                sr-iov, host-nic or dummy.'
+                                sr-iov, host-nic, rdma or dummy.'
                               items:
                                 maxLength: 63
                                 minLength: 1
@@ -370,6 +378,11 @@ spec:
                           - message: name must be a lower-case DNS subdomain, such
                               as fast-net
                             rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
+                        shared:
+                          description: |-
+                            Shared lets any number of claims use each device at once. The filter's deviceManagers must be
+                            [rdma], and the cluster needs the feature gate DRAConsumableCapacity.
+                          type: boolean
                       required:
                       - name
                       type: object

@@ -4,10 +4,7 @@
 package hostnic
 
 import (
-	"fmt"
-	"hash/crc32"
 	"path"
-	"strings"
 
 	"k8s.io/dynamic-resource-allocation/deviceattribute"
 
@@ -40,19 +37,11 @@ func (d Device) is(link kernel.Link) bool {
 	return link.PermMAC.String() == d.PermMAC && path.Dir(link.Parent) == path.Dir(d.Parent) // on Azure, a VF on another bus shares it
 }
 
-// Name is nic-<interface>. A name that had to be changed into a DNS label gets a checksum to stay unique.
-func (d Device) Name() string {
-	label := strings.Map(func(r rune) rune {
-		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' {
-			return r
-		}
-		return '-'
-	}, d.IfName)
-	if label != d.IfName || strings.HasSuffix(label, "-") {
-		label += fmt.Sprintf("-%08x", crc32.ChecksumIEEE([]byte(d.IfName)))
-	}
-	return "nic-" + label
-}
+// Name is nic-<interface>.
+func (d Device) Name() string { return "nic-" + device.Label(d.IfName) }
+
+// Function implements device.OnFunction.
+func (d Device) Function() kernel.PCIAddr { return d.Addr }
 
 // Manager is device.HostNIC.
 func (d Device) Manager() device.ManagerType { return device.HostNIC }

@@ -59,9 +59,10 @@ func first(names []string) string {
 }
 
 // Name is the PCI address as a DNS label.
-func (d Device) Name() string {
-	return strings.NewReplacer(":", "-", ".", "-").Replace(string(d.Addr))
-}
+func (d Device) Name() string { return device.PCILabel(d.Addr) }
+
+// Function implements device.OnFunction.
+func (d Device) Function() kernel.PCIAddr { return d.Addr }
 
 // Manager is device.SRIOV.
 func (d Device) Manager() device.ManagerType { return device.SRIOV }

@@ -31,6 +31,7 @@ type Host struct {
 	calls      []string
 
 	exclusiveRDMA bool
+	rdmaDevices   []kernel.RDMAInfo
 	step          func(method string)
 }
 

@@ -14,6 +14,23 @@ import (
 // ExclusiveRDMA makes each RDMA device belong to one namespace.
 func (h *Host) ExclusiveRDMA() { h.change(func() { h.exclusiveRDMA = true }) }
 
+// RDMAExclusive fakes the kernel.Host method.
+func (h *Host) RDMAExclusive() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.exclusiveRDMA
+}
+
+// SetRDMADevices sets the result of RDMADevices, which does not follow the functions.
+func (h *Host) SetRDMADevices(all ...kernel.RDMAInfo) { h.change(func() { h.rdmaDevices = all }) }
+
+// RDMADevices fakes the kernel.Host method.
+func (h *Host) RDMADevices() ([]kernel.RDMAInfo, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.rdmaDevices, nil
+}
+
 // rdmaNamespace falls back to the host, where a destroyed namespace's devices go.
 func (h *Host) rdmaNamespace(f *function) *namespace {
 	return cmp.Or(h.namespaces[f.rdmaIn], h.host())

@@ -1,0 +1,167 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package claim
+
+import (
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	resourceapi "k8s.io/api/resource/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/dra/device"
+	"github.com/weftnet/weft/internal/dra/handover"
+	"github.com/weftnet/weft/internal/dra/provider/rdma"
+	"github.com/weftnet/weft/internal/dra/publish"
+	"github.com/weftnet/weft/internal/host/kernel"
+)
+
+const hcaName, vfRDMAName = "rdma-0000-81-00-0", "rdma-0000-03-10-0"
+
+func hca() kernel.RDMAInfo {
+	return kernel.RDMAInfo{Name: "mlx5_0", PCI: "0000:81:00.0", LinkLayer: "InfiniBand", PortState: kernel.PortActive, Verbs: "uverbs0", CM: true}
+}
+
+func (tn *testNode) rdmaManager(log *slog.Logger) *rdma.Manager {
+	m := rdma.New(rdma.Config{Kernel: tn.kernel, Log: log})
+	m.Configure(v2alpha1.RDMAConfig{Enabled: true})
+	return m
+}
+
+// newRDMANode has an InfiniBand adapter, and a VF with an RDMA device.
+func newRDMANode(t *testing.T) *testNode {
+	t.Helper()
+	m := equippedHost(t)
+	m.AddPF(hca().PCI, "ib0", 0)
+	m.ChangeFunction(hca().PCI, func(f *kernel.Function) { f.Class, f.PCIeRoot, f.NUMANode = 0x020700, "pci0000:80", 1 })
+	m.SetRDMADevices(hca(), kernel.RDMAInfo{Name: "mlx5_1", PCI: vf0, LinkLayer: "Ethernet", PortState: kernel.PortActive, Verbs: "uverbs1"})
+	return newTestNode(t, m)
+}
+
+// claimOf allocates a device to pod pN in claim cN.
+func (tn *testNode) claimOf(n int, name string, shared bool) *resourceapi.ResourceClaim {
+	c := newClaim(fmt.Sprint("c", n), fmt.Sprint("p", n), nil, 0)
+	result := &c.Status.Allocation.Devices.Results[0]
+	if result.Device = name; shared {
+		result.ShareID = new(types.UID(fmt.Sprint("share-", n)))
+	}
+	tn.api.add(c)
+	return c
+}
+
+func (tn *testNode) nodesOf(t *testing.T, c *resourceapi.ResourceClaim) (paths []string) {
+	t.Helper()
+	for _, n := range tn.cdiSpec(t, c).Devices[0].ContainerEdits.DeviceNodes {
+		paths = append(paths, n.Path)
+	}
+	return paths
+}
+
+// published returns the devices of a pool with these managers, and the problems.
+func (tn *testNode) published(shared bool, managers ...string) (map[string]resourceapi.Device, []publish.Problem) {
+	var devices []device.Device
+	for _, row := range tn.rows.Devices() {
+		devices = append(devices, row.Dev)
+	}
+	pools := []v2alpha1.DevicePool{{Name: "sriov-pool", Shared: shared, Filter: &v2alpha1.DeviceFilter{DeviceManagers: managers}}}
+	built, problems := publish.Build(publish.Config{Driver: driver, Node: node, Pools: pools}, devices, tn.rows.Allocations())
+	all := map[string]resourceapi.Device{}
+	for _, d := range built.Pools["n1/sriov-pool"].Slices[0].Devices {
+		all[d.Name] = d
+	}
+	return all, problems
+}
+
+func TestClaimsShareAnRDMADeviceAndMoveNoLink(t *testing.T) {
+	w := newRDMANode(t)
+	ns := w.kernel.AddNamespace("/run/netns/s1")
+	before, first, second := w.kernel.Snapshot(), w.claimOf(1, hcaName, true), w.claimOf(2, hcaName, true)
+	w.mustPrepare(t, first)
+	w.mustPrepare(t, second)
+	must(t, w.attach(t, ns))
+	_, err := w.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-p2", ID: "s2"}) // hostNetwork
+	must(t, err)
+	expect(t, "node", before, w.kernel.Snapshot())
+	expectText(t, w.prepare(t, w.claimOf(3, hcaName, false))["uid-c3"].Err, "still prepared")
+
+	offered, _ := w.published(true, "rdma")
+	a := offered[hcaName].Attributes
+	expect(t, "device", "true mlx5_0 InfiniBand ACTIVE ib0 pci0000:80 1\n", fmt.Sprintln(*offered[hcaName].AllowMultipleAllocations, *a["rdmaName"].StringValue, *a["linkLayer"].StringValue,
+		*a["portState"].StringValue, *a["kernelIfName"].StringValue, *a["resource.kubernetes.io/pcieRoot"].StringValue, *a["resource.kubernetes.io/numaNode"].IntValue))
+	_, problems := w.published(false, "rdma")
+	expectText(t, fmt.Sprint(problems), "already allocated while its pool was shared")
+
+	must(t, w.unprepare(t, first))
+	w.api.remove(first)
+	w.start(t)
+	expect(t, "allocations after a restart", 1, len(w.rows.OfDevice(hcaName)))
+	expect(t, "nodes", []string{"/dev/infiniband/uverbs0", "/dev/infiniband/rdma_cm"}, w.nodesOf(t, second))
+}
+
+func TestOnlyOneManagerGivesAFunctionToPods(t *testing.T) {
+	for _, order := range [][2]string{{deviceName(0), vfRDMAName}, {vfRDMAName, deviceName(0)}} {
+		w := newRDMANode(t)
+		offers := func(want string, managers ...string) {
+			t.Helper()
+			offered, problems := w.published(false, managers...)
+			got := slices.DeleteFunc(slices.Clone(order[:]), func(name string) bool { return offered[name].Name == "" })
+			expect(t, fmt.Sprint("offer of ", managers), want, strings.Join(got, " "))
+			if slices.ContainsFunc(problems, func(p publish.Problem) bool { return p.Kind.NeedsAction() }) {
+				t.Errorf("got the problems %v, want a ready node", problems)
+			}
+		}
+		offers(deviceName(0), "sr-iov", "rdma")
+		offers(vfRDMAName, "rdma")
+		holder, other := w.claimOf(1, order[0], false), w.claimOf(2, order[1], false)
+		w.mustPrepare(t, holder)
+		offers(order[0], "sr-iov", "rdma")
+		expectText(t, w.prepare(t, other)[other.UID].Err, "still prepared for claim default/c1")
+		must(t, w.unprepare(t, holder))
+		w.mustPrepare(t, other)
+	}
+}
+
+func TestRDMADeviceRefusesParametersAndExclusiveMode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newRDMANode(t)
+		c := w.claim(hcaName, `{"podIfName":"net1"}`)
+		expectText(t, w.prepare(t, c)[c.UID].Err, "takes no parameters")
+		w.kernel.ExclusiveRDMA()
+		c = w.claimOf(2, hcaName, true)
+		expectText(t, w.prepare(t, c)[c.UID].Err, "exclusive RDMA mode")
+		wait(time.Minute)
+		offered, problems := w.published(true, "rdma")
+		expect(t, "offered devices", 0, len(offered))
+		expectText(t, fmt.Sprint(problems), "exclusive RDMA mode")
+	})
+}
+
+func TestRDMAHealthAndNodesFollowTheDevice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newRDMANode(t)
+		p := &watchedPod{testNode: w, t: t, claimed: w.claimOf(1, hcaName, true)}
+		w.mustPrepare(t, p.claimed)
+		go w.Run(t.Context()) //nolint:errcheck // always nil
+		change := func(ready, node string, now ...kernel.RDMAInfo) {
+			t.Helper()
+			w.kernel.SetRDMADevices(now...)
+			wait(checkInterval)
+			expectText(t, p.ready(), ready)
+			expect(t, "node", "/dev/infiniband/"+node, w.nodesOf(t, p.claimed)[0])
+		}
+		down, other, renumbered := hca(), hca(), hca()
+		down.PortState = "DOWN"
+		change("False the port of RDMA device mlx5_0 is DOWN", "uverbs0", down)
+		other.PCI = "0000:82:00.0"
+		change("False RDMA device "+hcaName+" no longer exists", hcaName+"-is-missing", other)
+		renumbered.Name, renumbered.Verbs = "mlx5_4", "uverbs4"
+		change("True", "uverbs4", other, renumbered)
+	})
+}
