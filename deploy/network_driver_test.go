@@ -50,11 +50,11 @@ func driverPatch(t *testing.T) *appsv1.DaemonSet {
 // The component lists its files and targets the agent.
 func TestDriverComponent(t *testing.T) {
 	c := strict[component](t, "network-driver", read(t, "network-driver/kustomization.yaml"))
-	if c.Kind != "Component" || !slices.Equal(c.Resources, []string{"rbac.yaml"}) || len(c.Patches) != 3 || c.Patches[0].Path != "daemonset.yaml" {
+	if c.Kind != "Component" || !slices.Equal(c.Resources, []string{"rbac.yaml", "policy.yaml"}) || len(c.Patches) != 3 || c.Patches[0].Path != "daemonset.yaml" {
 		t.Errorf("component %+v", c)
 	}
 	files, err := filepath.Glob("network-driver/*.yaml")
-	if err != nil || len(files) != 3 {
+	if err != nil || len(files) != 4 {
 		t.Errorf("files %q: %v", files, err)
 	}
 	for _, name := range files {

@@ -14,6 +14,7 @@ apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:
   - rbac.yaml
+  - policy.yaml
 patches:
   - path: daemonset.yaml
   # NET_ADMIN creates, moves and renames links. NET_RAW announces and probes addresses. SYS_ADMIN enters

@@ -76,7 +76,7 @@ func draCluster(t *testing.T) kubernetes.Interface {
 	t.Helper()
 	draReady.Do(func() {
 		lab.InstallCRDs(t)
-		lab.Apply(t, shipped(t, "rbac.yaml", "policy.yaml", "network-driver/rbac.yaml"), "--server-side", "--force-conflicts")
+		lab.Apply(t, shipped(t, "rbac.yaml", "policy.yaml", "network-driver/rbac.yaml", "network-driver/policy.yaml"), "--server-side", "--force-conflicts")
 		if err := lab.Cluster(t).StartScheduling(); err != nil {
 			t.Fatal(err)
 		}

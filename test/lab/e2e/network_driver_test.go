@@ -44,6 +44,9 @@ func (r *rig) overlaid(change string, components ...string) {
 		if file := filepath.Join(r.cp.Root(), "deploy", c, "rbac.yaml"); exists(file) {
 			rbacFiles = append(rbacFiles, "--filename="+file)
 		}
+		if c == "network-driver" { // Helm refuses to install over it
+			rbacFiles = append(rbacFiles, "--filename="+filepath.Join(r.cp.Root(), "deploy", c, "policy.yaml"))
+		}
 		if c == "ipam" { // Helm refuses to install over these
 			for _, name := range []string{"policy.yaml", "crd-addressleases.yaml"} {
 				rbacFiles = append(rbacFiles, "--filename="+filepath.Join(r.cp.Root(), "deploy", c, name))

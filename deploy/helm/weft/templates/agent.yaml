@@ -20,6 +20,10 @@
 {{- if .Values.networkDriver.enabled }}
 ---
 {{ include "weft.file" (list . "network-driver/rbac.yaml") | replace "[networkdriver.cilium.io]" (printf "[%s]" .Values.networkDriver.driverName) }}
+{{- if .Values.admissionPolicy.enabled }}
+---
+{{ include "weft.file" (list . "network-driver/policy.yaml") | replace "'networkdriver.cilium.io'" (squote .Values.networkDriver.driverName) }}
+{{- end }}
 {{- end }}
 {{- if ne .Values.vmi.mode "disabled" }}
 ---
