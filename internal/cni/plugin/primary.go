@@ -5,14 +5,11 @@ package plugin
 
 import (
 	"errors"
-	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
-	"github.com/weftnet/weft/internal/cni/results"
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
@@ -55,46 +52,21 @@ func (g *primaryGuard) protect(present []result) error {
 		return nil
 	}
 	want := kernel.Protection{Secondary: slices.Clone(g.keep.Claimed), Cluster: g.keep.Ranges}
-	var err error
-	if want.Node, err = nodeAddresses(); err != nil {
-		return primaryError(err)
-	}
 	for _, x := range present {
 		if !x.a.Default && !x.a.Auxiliary {
 			want.Secondary = append(want.Secondary, x.a.IfName)
-			// The node's address as this network's gateway is not a source of probes.
-			want.Node = slices.DeleteFunc(want.Node, func(addr netip.Addr) bool { return hasGateway(x.r, addr) })
+			for _, ip := range x.r.Current.IPs {
+				gateway, _ := netip.AddrFromSlice(ip.Gateway)
+				want.Gateways = append(want.Gateways, gateway.Unmap())
+			}
 		}
 	}
-	if err = g.primary.Protect(want); errors.Is(err, kernel.ErrNoRules) || errors.Is(err, kernel.ErrNoMarks) {
+	err := g.primary.Protect(want)
+	if errors.Is(err, kernel.ErrNoRules) || errors.Is(err, kernel.ErrNoMarks) {
 		g.log.warn("keepPrimaryRoutes: connections to the pod's primary address may fail: " + err.Error())
 		return nil
 	}
 	return primaryError(err)
-}
-
-func hasGateway(r *results.Result, addr netip.Addr) bool {
-	for _, ip := range r.Current.IPs {
-		if ip.Gateway.Equal(addr.AsSlice()) {
-			return true
-		}
-	}
-	return false
-}
-
-// nodeAddresses returns the routable addresses of the namespace that weft-cni runs in.
-func nodeAddresses() ([]netip.Addr, error) {
-	addrs, err := net.InterfaceAddrs()
-	if err != nil {
-		return nil, fmt.Errorf("list the node's addresses: %w", err)
-	}
-	var all []netip.Addr
-	for _, a := range addrs {
-		if p, err := netip.ParsePrefix(a.String()); err == nil && p.Addr().IsGlobalUnicast() {
-			all = append(all, p.Addr())
-		}
-	}
-	return all, nil
 }
 
 func primaryError(err error) error {

@@ -40,7 +40,7 @@ type Primary struct {
 // Protection describes what Protect defends, and against which links.
 type Protection struct {
 	Secondary []string       // link names; routes through other links belong to the pod
-	Node      []netip.Addr   // sources of probes
+	Gateways  []netip.Addr   // of those links; if the node has one of them, it is not a source of probes
 	Cluster   []netip.Prefix // destinations that must stay on the primary network
 }
 
@@ -106,7 +106,7 @@ func (p *Primary) Protect(want Protection) error {
 		}
 	}
 	watched := slices.Clone(want.Cluster)
-	for _, addr := range slices.Concat(want.Node, p.addrs) {
+	for _, addr := range slices.Concat(t.nodeAddresses(p.addrs, want.Gateways), p.addrs) {
 		watched = append(watched, netip.PrefixFrom(addr, addr.BitLen()))
 	}
 	var routes routeList
@@ -166,6 +166,23 @@ func (t *takeover) takes(dst netip.Prefix) bool {
 		_, ok := onlyVia(*winner, link)
 		return ok
 	})
+}
+
+// nodeAddresses returns the addresses from which the node reaches the pod and the destinations of the
+// pod's routes. It does not list the node's addresses, because kube-proxy can add thousands.
+func (t *takeover) nodeAddresses(pod, except []netip.Addr) (all []netip.Addr) {
+	targets := slices.Clone(pod)
+	for _, r := range t.main {
+		if r.dst.Addr().IsGlobalUnicast() && t.takes(r.dst) {
+			targets = append(targets, r.dst.Addr())
+		}
+	}
+	for _, target := range targets {
+		if source, _ := netip.AddrFromSlice(sourceFor(target)); source.IsGlobalUnicast() && !slices.Contains(except, source.Unmap()) {
+			all = append(all, source.Unmap())
+		}
+	}
+	return all
 }
 
 // touches reports whether a secondary link takes any part of the watched ranges.
