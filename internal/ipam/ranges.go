@@ -30,7 +30,7 @@ func (r Range) Address(a netip.Addr) Address {
 	return Address{netip.PrefixFrom(a, r.Subnet.Bits()), r.Gateway}
 }
 
-// part returns the index of the part that has a, or else of the first whose subnet has it, or -1.
+// part returns the index of the part that contains a, or else of the first part whose subnet contains a, or -1.
 func (r Range) part(a netip.Addr) int {
 	if i := slices.IndexFunc(r.Parts, func(p Part) bool { return p.Contains(a) }); i >= 0 {
 		return i
@@ -43,10 +43,10 @@ func only(a netip.Addr) Interval { return Interval{a, a} }
 // element is an object that describes a range: ipam itself, or one in ipRanges or ranges.
 type element struct {
 	rangeKeys
-	Gateway string `json:"gateway"` // empty for ipam itself, whose gateway is shared
-	Part    Part   `json:"-"`       // the zero value after an error
+	Gateway string `json:"gateway"` // empty in the ipam object's own element: ipam.gateway may apply to other ranges too
+	Part    Part   `json:"-"`       // the element's bounds and gateway; zero if its subnet is invalid
 
-	at string // the prefix of its fields
+	at string // the path before the element's keys in messages, such as "ipam.ipRanges[0]."
 }
 
 // field names the key that has the element's subnet.
@@ -57,7 +57,8 @@ func (e *element) field() string {
 	return e.at + "range"
 }
 
-// ranges parses all ranges. The static addresses and routes must be known.
+// ranges parses all ranges. The caller parses the static addresses and routes first, because no range may
+// contain a static address or a next hop.
 func (p *parser) ranges(k *keys) {
 	if p.Type == TypeWhereabouts {
 		k.forWhereabouts()
@@ -72,7 +73,7 @@ func (p *parser) ranges(k *keys) {
 	switch {
 	case k.Range+k.Subnet != "":
 		sets = slices.Insert(sets, 0, []*element{top})
-	case p.incomplete: // the range may be in the flat file
+	case p.incomplete: // the caller has not read configuration_path, whose file may have the range
 	case len(k.IPRanges)+len(k.RangeSets)+len(k.Addresses) == 0:
 		p.tolerated("ipam.range", "is missing; set it to a subnet such as 192.0.2.0/24, or set ipRanges")
 	default:
@@ -130,8 +131,8 @@ func (p *parser) appendElement(set []*element, at string, raw json.RawMessage) [
 	return append(set, e)
 }
 
-// gatewayOf returns an element's gateway. As in host-local, one with the key subnet does not inherit
-// ipam.gateway, and defaults to the subnet's first host.
+// gatewayOf returns an element's gateway. As in host-local, an element with the key subnet does not inherit
+// ipam.gateway, and its gateway defaults to the subnet's first host.
 func (p *parser) gatewayOf(e *element, isTop bool, top netip.Addr) netip.Addr {
 	subnet := e.Part.Subnet
 	switch {
@@ -215,7 +216,7 @@ func (p *parser) unusable(top *element, all []*element) Set {
 // addRange joins a set of elements into the range that provides one address.
 func (p *parser) addRange(set []*element, unusable Set) {
 	if len(set) == 0 || slices.ContainsFunc(set, func(e *element) bool { return !e.Part.Subnet.IsValid() }) {
-		return // already reported
+		return // the parser has already reported the empty set or the invalid subnet
 	}
 	field, first := set[0].field(), set[0].Part
 	r := Range{Subnet: first.Subnet, Gateway: first.Gateway}

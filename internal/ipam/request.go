@@ -86,12 +86,19 @@ func (r *Request) addRequested(text string, routers []Router, nextHops []Set) er
 		v := r.Ranges[taken]
 		v.Usable, v.Requested = Set{only(a)}, a
 		r.Ranges = append(r.Ranges, v)
+	case namesSubnet(prefix):
+		return fmt.Errorf("%s is the network or broadcast address of %s; request another address", a, prefix.Masked())
 	case prefix.IsValid():
 		r.Ranges = append(r.Ranges, OutsideRange(prefix))
 	default:
 		return fmt.Errorf("%s is not a usable address of any range; choose one that is, or write %[1]s/LENGTH to add an address outside the ranges", a)
 	}
 	return nil
+}
+
+// namesSubnet reports whether an IPv4 address is its subnet's network or broadcast address. A /31 has neither.
+func namesSubnet(p netip.Prefix) bool {
+	return p.Addr().Is4() && p.Bits() < 31 && (p.Addr() == Span(p).First || p.Addr() == Span(p).Last)
 }
 
 // OutsideRange returns the Range for an address that is in none of a network's ranges.

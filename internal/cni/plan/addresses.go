@@ -136,11 +136,11 @@ func (p *planner) requestAddresses() {
 		if s.addressing == nil {
 			continue
 		}
-		ips, field := p.argList("IP"), ""
-		if s.request != nil && len(s.request.IPs) > 0 {
-			ips, field = s.request.IPs, ".ips"
+		var request ipam.Request
+		ips, field, err := p.requestedIPs(s)
+		if err == nil {
+			request, err = s.addressing.conf.Request(ips, p.argList("GATEWAY"), routers...)
 		}
-		request, err := s.addressing.conf.Request(ips, p.argList("GATEWAY"), routers...)
 		if err != nil {
 			p.draftErrorf(s, field, "network %s: %w", s.Network, err)
 			continue
@@ -156,6 +156,41 @@ func (p *planner) requestAddresses() {
 			return // checkSize reports it
 		}
 	}
+}
+
+// requestedIPs returns the addresses that a draft asks for, and the pod's field to name in an error.
+func (p *planner) requestedIPs(s *draft) (ips []string, field string, err error) {
+	fromArgs, err := argsIPs(s)
+	ips = p.argList("IP")
+	switch {
+	case s.request == nil:
+	case len(s.request.IPs) > 0:
+		ips, field = s.request.IPs, ".ips"
+	case s.request.CNIArgs != nil && (len(fromArgs) > 0 || err != nil):
+		field = ".cni-args"
+	}
+	return slices.Concat(ips, fromArgs), field, err
+}
+
+// argsIPs returns the addresses that host-local would take from args.cni.ips: those in the pod's cni-args,
+// or else those in the NAD. whereabouts ignores the key.
+func argsIPs(s *draft) ([]string, error) {
+	plugin := s.Conf.Plugins[s.addressing.plugin]
+	if plugin.IPAM != ipam.Type {
+		return nil, nil
+	}
+	var conf struct {
+		Args struct{ CNI struct{ IPs json.RawMessage } }
+	}
+	_ = json.Unmarshal(plugin.Conf, &conf) // args of another shape are the plugin's own
+	if s.request != nil {
+		_ = json.Unmarshal(s.request.CNIArgs, &conf.Args.CNI) // fails only if there are none
+	}
+	var ips []string
+	if raw := conf.Args.CNI.IPs; raw != nil && json.Unmarshal(raw, &ips) != nil {
+		return nil, errors.New("args.cni.ips must be a list of IP addresses")
+	}
+	return ips, nil
 }
 
 func (p *planner) argList(name string) []string {

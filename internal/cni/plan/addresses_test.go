@@ -50,6 +50,23 @@ func TestAddressRequest(t *testing.T) {
 	wantWarning(t, p, "does not set allowPersistentIPs")
 }
 
+func TestAddressRequestInCNIArgs(t *testing.T) {
+	const asking = `[{"name":"lan","cni-args":{"ips":["10.0.0.51"]}}]`
+	inNAD := strings.Replace(leasedPlugin, `{`, `{"args":{"cni":{"ips":["10.0.0.50/24"]}},`, 1)
+	for _, c := range []struct{ config, networks, want string }{
+		{leasedPlugin, asking, "10.0.0.51"},
+		{inNAD, `[{"name":"lan","cni-args":{"other":1}}]`, "10.0.0.50"},
+		{inNAD, asking, "10.0.0.51"},
+	} {
+		if got := mustPlan(t, onLAN(plan.IPAMEnabled, c.config, c.networks)).Attachments[1].IPAM.Ranges; len(got) != 1 || got[0].Requested.String() != c.want {
+			t.Errorf("%s on %s: got %+v, want a request for %s", c.networks, c.config, got, c.want)
+		}
+	}
+	w := onLAN(plan.IPAMEnabled, leasedPlugin, `[{"name":"lan","cni-args":{"ips":"10.0.0.51"}}]`)
+	_, err := w.make(t)
+	wantError(t, err, cnierr.Config, "args.cni.ips must be a list")
+}
+
 func TestPodGetsNoAddressOfItsOwnRouter(t *testing.T) {
 	p := mustPlan(t, onLAN(plan.IPAMEnabled, leasedPlugin, `[{"name":"lan"},{"name":"lan","default-route":["10.0.0.1"]}]`))
 	for _, a := range p.Attachments[1:] {
