@@ -187,7 +187,7 @@ groups:
           description: A range is full, another pod holds the requested address, or the API server refuses the lease. The pod's events say which.
           runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#a-pod-stays-in-containercreating
       - alert: WeftAddressConflict
-        # Agents check hourly.
+        # Agents count a lasting conflict once an hour.
         expr: increase(weft_ipam_conflicts_total[90m]) > 0
         labels: {severity: critical}
         annotations:

@@ -105,6 +105,16 @@ func TestLeasesAfterOutages(t *testing.T) {
 	r.awaitHolder(highAddress, "")
 }
 
+func TestDeletedLeaseIsRecreated(t *testing.T) {
+	r := newIPAMRig(t, "weft-ipam")
+	r.startReady()
+	r.add("a", "pool")
+	for range 3 { // more often than the lists at the start could repair it
+		r.server.Delete("addressleases", "", leaseName(lowAddress))
+		r.awaitHolder(lowAddress, "a")
+	}
+}
+
 func TestAddressConflict(t *testing.T) {
 	r := newIPAMRig(t, "weft-ipam")
 	r.startReady()
@@ -114,6 +124,8 @@ func TestAddressConflict(t *testing.T) {
 	r.server.Put(map[string]any{"kind": "AddressLease", "metadata": map[string]any{"name": other.Name, "namespace": ""}, "spec": other.Spec})
 	r.startReady()
 	r.awaitEvent("Warning AddressConflict")
+	r.server.Delete("addressleases", "", other.Name)
+	r.awaitHolder(lowAddress, "a")
 }
 
 func TestIPAMDisabled(t *testing.T) {

@@ -23,8 +23,8 @@ type Range struct {
 	Gateway netip.Addr `json:"gateway,omitzero"`
 	// Requested, if valid, is leased instead of a picked address.
 	Requested netip.Addr `json:"requested,omitzero"`
-	// Outside means that Requested is in none of the network's ranges. The pods of one workload can
-	// share such an address, and no IPAMClaim keeps it.
+	// Outside means that Requested is in none of the network's ranges. The old and the new pod of a
+	// rollout can share such an address, and no IPAMClaim gets it.
 	Outside bool `json:"outside,omitempty"`
 	// Parts is set if the addresses differ in subnet or gateway, which host-local's ranges allow.
 	// Subnet then only encloses the parts. Use Address to complete an address.

@@ -172,8 +172,8 @@ func All() []Rule { //nolint:funlen // a table
 			"add the address to exclude",
 		},
 		{
-			UnsafeIPAMEdit, Warning, "An edit of `ipam.type`, or a new gateway or static address, can duplicate the address of a running pod. Only the webhook checks this, with `ipam.enabled`.",
-			"restart the pods that the warning names",
+			UnsafeIPAMEdit, Warning, "An edit of `ipam.type`, or a new gateway or static address, can duplicate the address of a running pod; or a new `network_name` separates NADs on one segment. Only the webhook checks this, with `ipam.enabled`.",
+			"restart the pods that the warning names, or give the NADs one network_name",
 		},
 		{
 			NonPersistentIPs, Warning, "`allowPersistentIPs` is set in a way that KubeVirt's ipam-extensions cannot use.",

@@ -45,6 +45,7 @@ import (
 const (
 	ReasonFull     = "AddressPoolFull"
 	ReasonConflict = "AddressConflict" // a running pod's address is leased to another pod
+	ReasonReplaced = "AddressReplaced" // a claim's address has given way to a new one
 )
 
 // Options holds the parts of the agent that a Manager uses.
@@ -64,6 +65,7 @@ type Manager struct {
 	cluster *informers.Cluster
 	gate    *takeover.Gate // nil without ipam.takeOverWhereabouts
 	metrics *metrics.IPAM
+	watch   func(context.Context)
 }
 
 // New subscribes to the cluster and the records, which must not be running yet.
@@ -76,19 +78,22 @@ func New(o Options, log *slog.Logger) (*Manager, error) {
 	m.Allocator = lease.New(lease.Config{
 		Store: store, Node: o.Config.NodeName, Journal: m.records.Journal, Check: m.check, InUse: m.inUse, Running: m.running, Log: log,
 		Conflict: func(u lease.Use, err error) { m.warn(u.Pod, ReasonConflict, err) },
+		Replaced: func(pod lease.Reference, message string) {
+			o.Cluster.Event(informers.Ref(pod), corev1.EventTypeNormal, ReasonReplaced, cnierr.Bound(message, planner.MaxMessage), cause.Detail{})
+		},
 	})
+	m.watch = WatchLeases(o.Cluster.API(), o.Config.NodeName, m.Allocator, log)
 	if o.Config.IPAM.TakeOverWhereabouts {
 		m.gate = takeover.NewGate(store.Client(), m.markFile(), log)
-		m.gate.OnOpen = m.Reconnected // lists the imported leases
+		m.gate.OnOpen = m.Reconnected // the addresses of whereabouts networks now need leases
 	}
 	m.metrics = o.Metrics.IPAM(m.Stats)
-	o.Cluster.NotifyReconnect(m.Reconnected)
 	o.Cluster.NotifyNADs(m.setNAD)
 	o.Records.NotifyKeys(func(key journal.Key) { m.Changed(leases.RecordName(key)) })
 	return m, nil
 }
 
-// Run releases unused leases until ctx ends, and once more before it returns.
+// Run releases unused leases and recreates lost ones until ctx ends, and releases once more before it returns.
 func (m *Manager) Run(ctx context.Context) error {
 	if _, err := m.records.Journal(); err != nil {
 		return fmt.Errorf("%w; ipam.enabled needs write access to stateDir, as in deploy/ipam", err)
@@ -97,6 +102,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	wg.Go(func() { m.watch(ctx) })
 	if m.gate != nil {
 		wg.Go(func() { m.gate.Run(ctx) })
 	}
@@ -193,7 +199,7 @@ func (m *Manager) setNAD(namespace, name string, nad *informers.NAD) {
 	}
 	n := lease.ParseNetwork(namespace+"/"+name, nad.Config)
 	if n.Type != "" {
-		n.Segment = segment(plan.NewNAD(nad.Config, nad.Annotations))
+		n.Segment = plan.NewNAD(nad.Config, nad.Annotations).Segment()
 	}
 	m.SetNetwork(n)
 }

@@ -213,4 +213,5 @@ func (d *clusterDoctor) checkAddresses(ctx context.Context) {
 	if len(reported) == 0 {
 		d.ok("addresses", "no duplicates among %s", output.Count(len(list.Addresses), "address"))
 	}
+	d.checkLeases(ctx, list)
 }

@@ -6,6 +6,7 @@ package doctor
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/weftnet/weft/internal/cli/cluster"
@@ -43,6 +44,22 @@ func (d *clusterDoctor) checkIPAM(ctx context.Context) {
 		d.ok(ipamCheck, "%s with free addresses", output.Count(len(pools.Pools), "pool"))
 	}
 	d.checkRandomPicks(pools.Pools)
+}
+
+// checkLeases warns about pods whose addresses are not leased to them.
+func (d *clusterDoctor) checkLeases(ctx context.Context, list *get.AddressList) {
+	unleased, err := list.Unleased(ctx, d.api, d.nads)
+	if err != nil && !cluster.NotServed(err) { // checkIPAM reports a missing CRD
+		d.skip("leases of the pods' addresses: %v", err)
+	}
+	pods := map[string][]string{} // by network
+	for _, a := range unleased {
+		pods[a.Network] = append(pods[a.Network], a.Namespace+"/"+a.Name+" ("+a.IP+")")
+	}
+	for _, network := range slices.Sorted(maps.Keys(pods)) {
+		d.addAt(ResultWarn, "addresses", "network "+network, "", "other pods can get the addresses of "+output.Some(pods[network])+", which are not leased to them",
+			"a running agent recreates a lost lease within seconds; if this lasts, recreate these pods")
+	}
 }
 
 func (d *clusterDoctor) checkIPAMEnabled(networks []string) {

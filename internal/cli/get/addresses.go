@@ -20,8 +20,10 @@ import (
 	"github.com/weftnet/weft/internal/cli"
 	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/ipam"
+	"github.com/weftnet/weft/internal/ipam/lease"
 	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/vm/snapshot"
 )
@@ -59,6 +61,7 @@ type Address struct {
 	// a VMI and its launcher pods, or a pod and its claims.
 	workload string
 	labels   labels.Set
+	deleted  bool // the holder is terminating, so its interface may be gone
 }
 
 // Holder names the object that has the address.
@@ -198,6 +201,9 @@ func (l *AddressList) markDuplicates(nads []rest.Object) {
 		uniqueMACs[name] = !first.SharesMAC
 		if first.LinkKey != "" {
 			segments[name] = strings.Join(strings.Fields(n.Config), "")
+		}
+		if leased := lease.ParseNetwork(name, n.Config); leased.Type == ipam.Type { // their ranges may differ
+			segments[name] = plan.NewNAD(n.Config, nad.Meta.Annotations).Segment() + " " + leased.Space
 		}
 	}
 	type use struct{ segment, address string }

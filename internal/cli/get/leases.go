@@ -9,12 +9,48 @@ import (
 	"slices"
 
 	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/ipam/lease"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
 func listLeases(ctx context.Context, api rest.Finder) ([]lease.Lease, error) {
 	return rest.List[lease.Lease](ctx, api, rest.Query{Resource: lease.Resource()})
+}
+
+// Unleased returns the addresses that pods have in the subnets of weft-ipam networks without holding their
+// leases. Other pods can get those.
+func (l *AddressList) Unleased(ctx context.Context, api rest.Finder, nads []rest.Object) ([]Address, error) {
+	networks := map[string]lease.Network{}
+	for _, nad := range nads {
+		name := nad.Meta.Namespace + "/" + nad.Meta.Name
+		if n := lease.ParseNetwork(name, ParseNetwork(nad).Config); n.Type == ipam.Type {
+			networks[name] = n
+		}
+	}
+	expected := slices.DeleteFunc(slices.Clone(l.Addresses), func(a Address) bool {
+		n, ip := networks[a.Network], parseIP(a.IP)
+		return a.Kind != "pod" || a.deleted || !slices.ContainsFunc(n.Ranges, func(r ipam.Range) bool { return r.InSubnet(ip) }) ||
+			slices.ContainsFunc(n.Static, func(s ipam.Address) bool { return s.Address.Addr() == ip })
+	})
+	if len(expected) == 0 {
+		return nil, nil
+	}
+	leases, err := listLeases(ctx, api)
+	if err != nil {
+		return nil, err
+	}
+	held := map[string]map[podAddress]bool{} // by space
+	for i := range leases {
+		space := leases[i].Spec.Space
+		if held[space] == nil {
+			held[space] = map[podAddress]bool{}
+		}
+		for _, a := range leaseUsers(&leases[i]) {
+			held[space][podAddress{a.Holder(), a.IP}] = true
+		}
+	}
+	return slices.DeleteFunc(expected, func(a Address) bool { return held[networks[a.Network].Space][podAddress{a.Holder(), a.IP}] }), nil
 }
 
 // podAddress is an IP address of the pod "pod NAMESPACE/NAME".

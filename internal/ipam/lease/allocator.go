@@ -27,23 +27,6 @@ var (
 	ErrClaim   = cause.IPAMClaimUnusable.Mark(errors.New("cannot use IPAMClaim"))
 )
 
-// FullError names a range without a free address. It wraps ErrFull.
-type FullError struct {
-	Network, Space string
-	Subnet         netip.Prefix
-}
-
-func (e *FullError) Error() string {
-	pool := e.Subnet.String()
-	if e.Space != "" {
-		pool += fmt.Sprintf(" (network_name %q)", e.Space)
-	}
-	return fmt.Sprintf(`%v in range %s; enlarge the range, or run "weft get addresses -A" to see the holders`, ErrFull, pool)
-}
-
-// Unwrap returns ErrFull.
-func (e *FullError) Unwrap() error { return ErrFull }
-
 // Config configures an Allocator. Its functions are called concurrently.
 type Config struct {
 	Store Store
@@ -57,8 +40,10 @@ type Config struct {
 	// InUse, if set, lists the addresses of running interfaces, so that missing leases are created. It
 	// may return a partial list with an error.
 	InUse func() ([]Use, error)
-	// Conflict, if set, is called when an address from InUse is leased to another interface.
+	// Conflict, if set, is called when an address from InUse stays leased to another interface.
 	Conflict func(Use, error)
+	// Replaced, if set, is called when a pod's claim gets a new address in place of one that it listed.
+	Replaced func(pod Reference, message string)
 	// Running, if set, reports whether a cache shows that a pod exists and has not finished. It saves
 	// polling the pods of imported leases.
 	Running func(pod Reference) bool
@@ -98,19 +83,18 @@ type Allocator struct {
 	picker *picker
 	wake   wake.Signal
 
-	mu          sync.Mutex
-	held        map[holdKey]*hold
-	listAt      time.Time // of the next list
-	listBackoff time.Duration
-	settledAt   time.Time // when the last unanswered write can no longer be applied
-	stats       Stats
+	mu        sync.Mutex
+	held      map[holdKey]*hold
+	restoreAt time.Time // of the next restoreAll
+	relist    bool      // held may lack changes that only a list shows
+	backoff   time.Duration
+	conflicts map[string]time.Time // since when, by an interface's first token
+	stats     Stats
 
-	networks      map[string]watchedNetwork
-	spaces        map[string]*spaceList // by network
-	recordedUsers map[netip.Addr][]user // nil until the records are read
-	listed        bool                  // held has been filled from a list
-	editedAt      time.Time             // of any network
-	protectAt     time.Time             // zero if no edit is waiting for protect
+	networks map[string]watchedNetwork
+	spaces   map[string]*spaceList // by network
+	recorded []Use                 // nil until the records are read
+	editedAt time.Time             // of any network
 }
 
 // New returns an Allocator. Addresses are released only by Run or Resync.
@@ -122,8 +106,7 @@ func newAllocator(cfg Config, sched scheduler) *Allocator {
 	}
 	return &Allocator{
 		cfg: cfg, sched: sched, picker: newPicker(cfg.Store, sched), wake: wake.New(), held: map[holdKey]*hold{},
-		networks: map[string]watchedNetwork{}, spaces: map[string]*spaceList{},
-		listAt: sched.now(), settledAt: sched.now().Add(settleTime), // the previous process may have left writes
+		networks: map[string]watchedNetwork{}, spaces: map[string]*spaceList{}, restoreAt: sched.now(), relist: true,
 	}
 }
 
@@ -152,7 +135,7 @@ func (a *Allocator) Allocate(ctx context.Context, owner Owner, requests []ipam.R
 		return nil, err
 	}
 	a.mu.Lock()
-	starting := a.recordedUsers == nil
+	starting := a.recorded == nil
 	a.mu.Unlock()
 	if starting {
 		a.readUses(ctx)
@@ -161,20 +144,21 @@ func (a *Allocator) Allocate(ctx context.Context, owner Owner, requests []ipam.R
 	if err != nil {
 		return nil, err
 	}
-	if err := a.recorded(journal, owner, requests); err != nil {
+	if err := a.checkRecord(journal, owner, requests); err != nil {
 		return nil, err
-	}
-	claims, err := a.stickyClaims(ctx, owner.Pod, requests)
-	if err != nil {
-		return nil, fmt.Errorf("find the IPAMClaims of the sticky networks: %w", err)
 	}
 	defer a.recheck(owner.Record) // DEL may have run in the meantime
 	assignments := make([][]*assignment, len(requests))
 	for i := range requests {
 		assignments[i] = a.assignments(journal, owner, &requests[i])
 	}
-	if err := a.findGuestAddresses(ctx, owner.Pod, slices.Concat(assignments...)); err != nil {
+	all := slices.Concat(assignments...)
+	if err := a.findGuestAddresses(ctx, owner.Pod, all); err != nil {
 		return nil, err
+	}
+	claims, err := a.stickyClaims(ctx, owner.Pod, requests, all)
+	if err != nil {
+		return nil, fmt.Errorf("find the IPAMClaims of the sticky networks: %w", err)
 	}
 	err = a.fullFirst(len(requests), func(i int) bool { return a.picker.wasFull(assignments[i]...) }, func(i int) error {
 		r := &requests[i]
@@ -184,7 +168,7 @@ func (a *Allocator) Allocate(ctx context.Context, owner Owner, requests []ipam.R
 		return nil
 	})
 	if err = cmp.Or(err, a.checkEdits(requests, edited)); err != nil {
-		a.rollBack(ctx, slices.Concat(assignments...))
+		a.rollBack(ctx, all)
 		return nil, err
 	}
 	results := make([]ipam.Result, len(requests))
@@ -240,9 +224,9 @@ func (a *Allocator) journal() (string, error) {
 	return id, nil
 }
 
-// recorded checks, after the journal's ID was read, that the record exists. A lease for a record that
+// checkRecord checks, after the journal's ID was read, that the record exists. A lease for a record that
 // was never in this journal would be released at once.
-func (a *Allocator) recorded(journal string, owner Owner, requests []ipam.Request) error {
+func (a *Allocator) checkRecord(journal string, owner Owner, requests []ipam.Request) error {
 	i := slices.IndexFunc(requests, func(r ipam.Request) bool { return len(r.Tokens) > 0 })
 	if i < 0 {
 		return nil
@@ -266,6 +250,7 @@ type assignment struct {
 	hold    *hold  // nil until an address is leased
 	// running means that the interface has the address already, and unleased is Use.Unleased.
 	running, unleased bool
+	picking           bool // the address that is being leased is a new one of Weft's choice
 }
 
 func (a *Allocator) assignments(journal string, owner Owner, r *ipam.Request) []*assignment {
@@ -283,15 +268,13 @@ func (a *Allocator) holder(journal string, owner Owner, r *ipam.Request, token i
 	}
 }
 
-func (a *assignment) prefix() netip.Prefix { return a.from.Address(a.hold.addr).Address }
-
 // fill leases the addresses of one interface. claim is its sticky claim, if any.
 func (a *Allocator) fill(ctx context.Context, r *ipam.Request, claim *Claim, assignments []*assignment) error {
 	joined, err := a.joinGuest(ctx, assignments)
 	if err != nil {
 		return err
 	}
-	// A claim does not keep an address outside the ranges: the pod's request does.
+	// A claim gets no address outside the ranges: the pod's request keeps that.
 	kept := slices.DeleteFunc(slices.Clone(assignments), func(s *assignment) bool { return s.from.Outside || s.hold != nil })
 	if r.Claim != "" && len(kept) > 0 {
 		c, err := a.referencedClaim(ctx, kept[0].holder.Pod.Namespace, r.Claim)
@@ -301,6 +284,11 @@ func (a *Allocator) fill(ctx context.Context, r *ipam.Request, claim *Claim, ass
 		claim = &c
 	}
 	if claim != nil && len(kept) > 0 {
+		for _, s := range assignments {
+			if s.from.Outside && slices.Contains(claim.Addresses(), s.from.Requested) { // it was in a range before an edit
+				s.claim, joined = claim.reference(), append(joined, s.from.Requested)
+			}
+		}
 		if err := a.fillFromClaim(ctx, *claim, kept, joined); err != nil {
 			return err
 		}
@@ -311,24 +299,38 @@ func (a *Allocator) fill(ctx context.Context, r *ipam.Request, claim *Claim, ass
 
 // leaseNew leases the assignment's requested address, the one imported for its interface, or a free one.
 func (a *Allocator) leaseNew(ctx context.Context, s *assignment) error {
-	addr := s.from.Requested
-	if !addr.IsValid() {
-		if imported := a.imported(s); imported.IsValid() {
-			if err := a.join(ctx, s, imported); !errors.Is(err, ErrInUse) {
-				return err
-			}
+	if addr := s.from.Requested; addr.IsValid() {
+		if err := a.create(ctx, s, addr); !errors.Is(err, ErrExists) {
+			return err
 		}
-		return a.picker.pick(ctx, s.request, s.from, func(addr netip.Addr) error {
-			if err := a.create(ctx, s, addr); !errors.Is(err, ErrInUse) {
-				return err
-			}
-			return ErrExists
-		})
+		return a.join(ctx, s, addr)
 	}
-	if err := a.create(ctx, s, addr); !errors.Is(err, ErrExists) {
+	if imported := a.imported(s); imported.IsValid() {
+		if err := a.join(ctx, s, imported); !errors.Is(err, ErrInUse) {
+			return err
+		}
+	}
+	err := a.picker.pick(ctx, s.request, s.from, func(addr netip.Addr) error { return a.createPicked(ctx, s, addr) })
+	if errors.Is(err, ErrFull) && a.joinFormerClaim(ctx, s) {
+		return nil
+	}
+	return err
+}
+
+// createPicked leases a picked address, or returns ErrExists if it is taken in any space of its segment.
+// Two nodes can create it in two spaces at once, so each checks the other space again afterwards.
+func (a *Allocator) createPicked(ctx context.Context, s *assignment, addr netip.Addr) error {
+	s.picking = true
+	defer func() { s.picking = false }()
+	err := a.create(ctx, s, addr)
+	if err == nil {
+		err = a.checkSpaces(ctx, s, addr, a.neighbourSpaces(s.request, addr))
+	}
+	if !errors.Is(err, ErrInUse) {
 		return err
 	}
-	return a.join(ctx, s, addr)
+	a.rollBack(ctx, []*assignment{s})
+	return ErrExists
 }
 
 // imported returns an address in the assignment's range that was imported for its interface, if any.

@@ -30,7 +30,7 @@ type scene struct {
 func newScene(t *testing.T) scene {
 	t.Helper()
 	w := newWorld(1, 10)
-	w.run(2 * settleTime)       // past the lists that follow a start
+	w.run(time.Minute)          // past the list that follows a start
 	for _, n := range w.nodes { // and past the list of spaces that precedes a network's first address
 		w.spawn(func() { n.agent.otherSpaces(t.Context(), &one) })
 	}
@@ -112,8 +112,8 @@ func TestRequestsInSparseRange(t *testing.T) {
 		w.leasesAfter(2*latency, 0)
 		w.sent("DEL", 1, 1)
 	}
-	w.run(listInterval * 11 / 10)
-	w.sent("an idle hour", len(w.nodes), len(w.nodes))
+	w.run(24 * time.Hour)
+	w.sent("an idle day", 0, 0)
 }
 
 func TestRequestsInHalfFullRange(t *testing.T) {

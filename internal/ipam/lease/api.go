@@ -198,16 +198,17 @@ func (a *API) Freed(ctx context.Context, space string, addrs ipam.Set, since str
 
 // Spaces implements Store with one request per space, each for a single lease.
 func (a *API) Spaces(ctx context.Context, network, current string) ([]string, error) {
-	for spaces := []string{current}; ; {
+	for spaces, next := []string{current}, ""; ; {
 		selector := fields.OneTermEqualSelector("spec.network", network)
 		for _, space := range spaces {
 			selector = fields.AndSelectors(selector, fields.OneTermNotEqualSelector("spec.space", space))
 		}
 		var list struct {
-			Kind  string
-			Items []*Lease
+			Kind     string
+			Metadata struct{ Continue string }
+			Items    []*Lease
 		}
-		query := url.Values{"fieldSelector": {selector.String()}, "limit": {"1"}}
+		query := url.Values{"fieldSelector": {selector.String()}, "limit": {"1"}, "continue": {next}}
 		err := a.do(ctx, rest.Request{Method: http.MethodGet, Resource: Resource(), Query: query}, &list)
 		if rest.Code(err) == http.StatusBadRequest { // the CRD or the server is too old for these selectors
 			list.Items, err = a.List(ctx, "")
@@ -215,7 +216,10 @@ func (a *API) Spaces(ctx context.Context, network, current string) ([]string, er
 			err = fmt.Errorf("list addressleases: %w", rest.ErrGarbage)
 		}
 		known := len(spaces)
-		if spaces = appendSpaces(spaces, list.Items, network); err != nil || len(spaces) == known {
+		if spaces, next = appendSpaces(spaces, list.Items, network), ""; len(spaces) == known {
+			next = list.Metadata.Continue // a page may be empty although more follow
+		}
+		if err != nil || len(spaces) == known && next == "" {
 			return spaces[1:], err
 		}
 	}
@@ -226,9 +230,6 @@ func (a *API) Claims(ctx context.Context, namespace string) ([]Claim, error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*requestTimeout)
 	defer cancel()
 	claims, err := rest.List[Claim](ctx, a.client, rest.Query{Resource: ClaimResource(), Namespace: namespace})
-	for i := range claims {
-		claims[i].ManagedFields = nil
-	}
 	return claims, translate(rest.Request{Resource: ClaimResource()}, err)
 }
 

@@ -75,7 +75,7 @@ func TestBrokenServer(t *testing.T) {
 }
 
 func TestListBackoff(t *testing.T) {
-	for code, want := range map[int][2]int32{0: {150, 310}, 403: {10, 30}} {
+	for code, want := range map[int][2]int32{0: {150, 310}, 404: {150, 310}, 403: {10, 30}} {
 		synctest.Test(t, func(t *testing.T) {
 			server := &brokenServer{code: code}
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
@@ -85,5 +85,24 @@ func TestListBackoff(t *testing.T) {
 				t.Errorf("status %d: %d lists in 10 minutes, want %d to %d", code, n, want[0], want[1])
 			}
 		})
+	}
+}
+
+// pagedServer answers by the continue token of a request.
+type pagedServer map[string]string
+
+func (s pagedServer) RoundTrip(r *http.Request) (*http.Response, error) {
+	page := s[r.URL.Query().Get("continue")]
+	if strings.Contains(r.URL.Query().Get("fieldSelector"), "!=old") {
+		page = `"items":[]`
+	}
+	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader(`{"kind":"List",` + page + `}`))}, nil
+}
+
+func TestSpacesReadsPastAnEmptyPage(t *testing.T) {
+	server := pagedServer{"": `"metadata":{"continue":"more"}`, "more": `"items":[{"spec":{"network":"ns/net","space":"old"}}]`}
+	got, err := NewAPI(rest.NewWithTransport(&url.URL{Scheme: "http", Host: "127.0.0.1"}, server)).Spaces(t.Context(), "ns/net", "new")
+	if len(got) != 1 || got[0] != "old" || err != nil {
+		t.Errorf("got %q, %v; want the space old", got, err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/weftnet/weft/internal/ipam"
 )
@@ -22,30 +23,32 @@ func (a *Allocator) referencedClaim(ctx context.Context, namespace, name string)
 	return c, err
 }
 
-// fillFromClaim joins the claim's addresses, and adds one for each range that has none. The status is
-// written last and conditionally, so of two concurrent pods the loser takes the winner's addresses.
-// joined are the addresses that the interface has for its other ranges.
+// fillFromClaim gives each assignment the claim's first address that its range allows, or a new one. The
+// status is written last and conditionally, so of two concurrent pods the loser takes the winner's
+// addresses. joined are the addresses that the interface has for its other ranges.
 func (a *Allocator) fillFromClaim(ctx context.Context, c Claim, assignments []*assignment, joined []netip.Addr) error {
-	taken, err := a.leasedToOthers(ctx, c, assignments[0].request)
-	if err != nil {
-		return err
-	}
+	r := assignments[0].request
 	for round := 1; ; round++ {
-		listed, err := match(c, assignments, slices.Concat(joined, taken))
-		if err != nil {
-			return fmt.Errorf("%w %s: %w%s", ErrClaim, c.reference(), err, c.finalizerHint())
+		if err := c.checkNetwork(r); err != nil {
+			return fmt.Errorf("%w %s: %w", ErrClaim, c.reference(), err)
 		}
-		err = a.fullFirst(len(assignments), func(i int) bool { return a.picker.wasFull(assignments[i]) },
-			func(i int) error { return a.leaseFor(ctx, c.reference(), assignments[i], listed[i]) })
-		if err != nil || !slices.Contains(listed, netip.Addr{}) {
+		listed := match(c, assignments, joined)
+		err := a.fullFirst(len(assignments), func(i int) bool { return a.picker.wasFull(assignments[i]) },
+			func(i int) error { return a.leaseFor(ctx, c, assignments[i], listed[i]) })
+		if err != nil {
 			return err
 		}
-		for i, s := range assignments {
-			if !listed[i].IsValid() {
-				c.Status.IPs = append(c.Status.IPs, s.prefix().String())
-			}
+		used, rest := c.split(assignments)
+		if slices.Equal(slices.Concat(used, rest), c.Status.IPs) {
+			return nil
 		}
+		c.Status.IPs = slices.Concat(used, rest) // an agent may remove none; the operator does once the pod runs
 		_, err = a.retry(ctx, func() error { return a.cfg.Store.UpdateClaim(ctx, c) })
+		rest = slices.DeleteFunc(rest, func(ip string) bool { return slices.Contains(joined, parseIP(ip)) })
+		if err == nil && len(rest) > 0 && a.cfg.Replaced != nil {
+			a.cfg.Replaced(assignments[0].holder.Pod, fmt.Sprintf("%s can no longer have %s on network %s, so IPAMClaim %s now keeps %s",
+				r.Interface, strings.Join(rest, ", "), r.Network, c.Name, strings.Join(used, ", ")))
+		}
 		if !outdated(err) || round == maxRounds {
 			return err
 		}
@@ -55,8 +58,24 @@ func (a *Allocator) fillFromClaim(ctx context.Context, c Claim, assignments []*a
 	}
 }
 
-// leaseFor fills an assignment with the address that the claim lists, or with a new one if listed is invalid.
-func (a *Allocator) leaseFor(ctx context.Context, claim *Reference, s *assignment, listed netip.Addr) error {
+// split returns the entries of status.ips for the assignments' addresses, and the claim's other entries.
+func (c Claim) split(assignments []*assignment) (used, rest []string) {
+	rest = slices.Clone(c.Status.IPs)
+	for _, s := range assignments {
+		entry := s.from.Address(s.hold.addr).Address.String()
+		if i := slices.IndexFunc(rest, func(ip string) bool { return parseIP(ip) == s.hold.addr }); i >= 0 {
+			entry = rest[i]
+			rest = slices.Delete(rest, i, i+1)
+		}
+		used = append(used, entry)
+	}
+	return used, rest
+}
+
+// leaseFor fills an assignment with the address that the claim lists. It takes a new one if listed is
+// invalid, was declined after a probe, or is taken on the network that the claim's VM has moved to.
+func (a *Allocator) leaseFor(ctx context.Context, c Claim, s *assignment, listed netip.Addr) error {
+	claim := c.reference()
 	if s.hold != nil { // from an earlier round
 		if s.claim.UID != claim.UID {
 			return fmt.Errorf("%w %s: it was replaced during the allocation", ErrClaim, claim)
@@ -69,18 +88,16 @@ func (a *Allocator) leaseFor(ctx context.Context, claim *Reference, s *assignmen
 		}
 	}
 	s.hold, s.claim = nil, claim
-	if listed.IsValid() {
-		return a.join(ctx, s, listed)
+	if !listed.IsValid() {
+		return a.leaseNew(ctx, s)
 	}
-	return a.leaseNew(ctx, s)
-}
-
-// finalizerHint completes the advice to delete the claim.
-func (c Claim) finalizerHint() string {
-	if len(c.Finalizers) == 0 {
-		return ""
+	err := a.join(ctx, s, listed)
+	if e, ok := errors.AsType[inUseError](err); ok {
+		if own := sameClaim(e.lease.Spec.Claim, claim); own && foreign(e.lease, a.sched.now()) || !own && c.Spec.Network != s.request.CNIName {
+			return a.leaseNew(ctx, s)
+		}
 	}
-	return fmt.Sprintf(" (deleting it also needs the finalizer %s removed)", c.Finalizers[0])
+	return err
 }
 
 // checkNetwork returns an error if the claim is for another network.
@@ -89,7 +106,7 @@ func (c Claim) checkNetwork(r *ipam.Request) error {
 	case c.Spec.Network == r.CNIName:
 	case c.Spec.Network == "": // KubeVirt's ipam-extensions does not default to the NAD's name
 		return fmt.Errorf(`spec.network is empty; set "name": %q in spec.config of network %s, and the same value in the claim`, r.CNIName, r.Network)
-	case !c.follows(r):
+	case !r.VM || !c.ofVM(): // a VM's claim follows it, because ipam-extensions neither updates it nor lets it be deleted
 		return fmt.Errorf("spec.network is %q, but the CNI configuration is named %q; correct or delete the claim", c.Spec.Network, r.CNIName)
 	}
 	return nil
@@ -97,36 +114,23 @@ func (c Claim) checkNetwork(r *ipam.Request) error {
 
 // match returns the claim's address for each assignment, or the zero Addr if it has none. It ignores the
 // addresses in skip.
-func match(c Claim, assignments []*assignment, skip []netip.Addr) ([]netip.Addr, error) {
-	if err := c.checkNetwork(assignments[0].request); err != nil {
-		return nil, err
-	}
-	left := slices.DeleteFunc(c.addresses(), func(addr netip.Addr) bool { return slices.Contains(skip, addr) })
+func match(c Claim, assignments []*assignment, skip []netip.Addr) []netip.Addr {
 	listed := make([]netip.Addr, len(assignments))
-	// The second pass keeps an address that has since been excluded.
-	for _, fits := range []func(*assignment, netip.Addr) bool{(*assignment).allows, (*assignment).inSubnet} {
-		for i, s := range assignments {
-			j := slices.IndexFunc(left, func(addr netip.Addr) bool { return fits(s, addr) })
-			if j >= 0 && !listed[i].IsValid() {
-				listed[i] = left[j]
-				left = slices.Delete(left, j, j+1)
+	for i, s := range assignments {
+		for _, addr := range c.Addresses() {
+			if allows(s.from, addr) && !slices.Contains(skip, addr) && !slices.Contains(listed, addr) {
+				listed[i] = addr
+				break
 			}
 		}
 	}
-	for i, s := range assignments {
-		switch want := s.from.Requested; {
-		case !listed[i].IsValid() && len(left) > 0 && !c.follows(s.request):
-			return nil, fmt.Errorf("status.ips %q has no address in range %s; delete the claim to get a new address", c.Status.IPs, s.from.Subnet)
-		case listed[i].IsValid() && want.IsValid() && want != listed[i]:
-			return nil, fmt.Errorf("it has address %s, but the pod requests %s; remove the request or delete the claim", listed[i], want)
-		}
-	}
-	return listed, nil
+	return listed
 }
 
-func (a *assignment) inSubnet(addr netip.Addr) bool { return a.from.InSubnet(addr) }
-
-// allows reports whether the assignment could get addr as a new address.
-func (a *assignment) allows(addr netip.Addr) bool {
-	return addr.IsValid() && (addr == a.from.Requested || a.from.Contains(addr))
+// allows reports whether a pod that starts now could get addr from a range. A claim keeps no other address.
+func allows(from ipam.Range, addr netip.Addr) bool {
+	if from.Requested.IsValid() {
+		return addr == from.Requested
+	}
+	return from.Contains(addr)
 }

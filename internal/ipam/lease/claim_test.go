@@ -4,7 +4,6 @@
 package lease
 
 import (
-	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -98,19 +97,26 @@ func TestClaimStatus(t *testing.T) {
 		"restored":        {"10.0.0.1/24", one, nil},
 		"without length":  {"10.0.0.1", one, nil},
 		"range added":     {"10.0.0.1/24", request("fd00::1-fd00::9/64", "10.0.0.1-10.0.0.9/24"), nil},
-		"excluded":        {"10.0.0.2/24", one, ErrClaim},
-		"renumbered":      {"10.9.0.1/24", one, ErrClaim},
-		"not an address":  {"x", one, ErrClaim},
+		"excluded":        {"10.0.0.2/24", one, nil},
+		"renumbered":      {"10.9.0.1/24", one, nil},
+		"not an address":  {"x", one, nil},
 		"another network": {"10.0.0.1/24", renamed, ErrClaim},
-		"another request": {"10.0.0.1/24", asking(one, netip.MustParseAddr("10.0.0.2")), ErrClaim},
+		"another request": {"10.0.0.2/24", asking(request("10.0.0.1-10.0.0.9/24"), onlyAddr), nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w, r := newScene(t), withClaim(tt.request, "vm")
 			w.addWants(ErrClaim, w.a, w.launcher("vmi"), r)
 			w.newClaim("vm", tt.ip)
 			s := w.addWants(tt.want, w.a, w.launcher("vmi"), r)
-			if ips := w.mem.claims["ns/vm"].Status.IPs; tt.want == nil && (!slices.Contains(s.addrs, onlyAddr) || len(ips) != len(r.Ranges)) {
-				t.Errorf("the pod has %v and the claim %v", s.addrs, ips)
+			if tt.want != nil {
+				return
+			}
+			c := w.mem.claims["ns/vm"]
+			if !slices.Contains(s.addrs, onlyAddr) || !slices.Equal(c.Addresses()[:len(s.addrs)], s.addrs) || !slices.Contains(c.Status.IPs, tt.ip) {
+				t.Errorf("the pod has %v and the claim %v", s.addrs, c.Status.IPs)
+			}
+			if kept := parseIP(tt.ip) == onlyAddr; kept == (len(w.replaced) == 1) {
+				t.Errorf("got the events %q, want one only if %s is replaced", w.replaced, tt.ip)
 			}
 		})
 	}

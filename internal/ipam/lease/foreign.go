@@ -29,6 +29,8 @@ const (
 const (
 	foreignMAC   = v1alpha1.Group + "/foreign-mac"
 	foreignUntil = v1alpha1.Group + "/foreign-until"
+	// declinedToken keeps the node from restoring the holder while its record still has the address.
+	declinedToken = v1alpha1.Group + "/declined-token"
 )
 
 // Decline turns the leases of picked addresses that other hosts use into foreign leases, which have no
@@ -43,12 +45,12 @@ func (a *Allocator) Decline(ctx context.Context, r *ipam.Request, conflicts []ip
 }
 
 func (a *Allocator) decline(ctx context.Context, r *ipam.Request, c ipam.Conflict) error {
-	h, from := a.heldFor(r, c)
+	h, picked, from := a.heldFor(r, c)
 	switch {
 	case h == nil || from.Requested.IsValid():
 		return fmt.Errorf("%s is a fixed address; free it on that host, or choose another", c.Address)
-	case h.lease.Spec.Claim != nil:
-		return fmt.Errorf("IPAMClaim %s keeps %s; free it on that host, or add it to ipam.exclude and delete the claim", h.lease.Spec.Claim, c.Address)
+	case h.lease.Spec.Claim != nil && !picked:
+		return fmt.Errorf("IPAMClaim %s keeps %s; free it on that host, or add it to ipam.exclude to get another", h.lease.Spec.Claim, c.Address)
 	}
 	if err := a.checkForeignLimits(ctx, r.Space, from, c); err != nil {
 		return err
@@ -58,6 +60,7 @@ func (a *Allocator) decline(ctx context.Context, r *ipam.Request, c ipam.Conflic
 	l.Annotations = map[string]string{}
 	maps.Copy(l.Annotations, h.lease.Annotations)
 	l.Annotations[foreignMAC], l.Annotations[foreignUntil] = c.MAC, a.sched.now().Add(foreignTime).UTC().Format(time.RFC3339)
+	l.Annotations[declinedToken] = h.holder.Token
 	if _, err := a.cfg.Store.Update(ctx, l); err != nil { // the lease is then released as usual
 		return fmt.Errorf("reserve %s for that host: %w", c.Address, err)
 	}
@@ -65,16 +68,17 @@ func (a *Allocator) decline(ctx context.Context, r *ipam.Request, c ipam.Conflic
 	return nil
 }
 
-// heldFor returns the hold that answered a request with the conflict's address, and its range.
-func (a *Allocator) heldFor(r *ipam.Request, c ipam.Conflict) (*hold, ipam.Range) {
+// heldFor returns the hold that answered a request with the conflict's address, whether the address was
+// picked for that request, and its range.
+func (a *Allocator) heldFor(r *ipam.Request, c ipam.Conflict) (_ *hold, picked bool, _ ipam.Range) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, h := range a.held {
 		if i := slices.Index(r.Tokens, h.holder.Token); i >= 0 && i < len(r.Ranges) && h.addr == c.Address {
-			return h, r.Ranges[i]
+			return h, h.picked, r.Ranges[i]
 		}
 	}
-	return nil, ipam.Range{}
+	return nil, false, ipam.Range{}
 }
 
 // checkForeignLimits keeps a host that answers every probe from using up a range. Concurrent calls can
@@ -106,9 +110,4 @@ func (a *Allocator) checkForeignLimits(ctx context.Context, space string, from i
 func foreign(l *Lease, now time.Time) bool {
 	until, err := time.Parse(time.RFC3339, l.Annotations[foreignUntil])
 	return len(l.Spec.Holders) == 0 && err == nil && now.Before(until)
-}
-
-func foreignReason(l *Lease) string {
-	return fmt.Sprintf("the host with MAC %s answered a probe, so it is reserved until %s; add it to ipam.exclude",
-		l.Annotations[foreignMAC], l.Annotations[foreignUntil])
 }

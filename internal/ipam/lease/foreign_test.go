@@ -23,7 +23,7 @@ type prober struct {
 }
 
 // decline uses a new Allocator each time, so only the store remembers earlier conflicts.
-func (p *prober) decline(mac string, edit ...func(*ipam.Request)) (netip.Addr, error) {
+func (p *prober) decline(mac string) (netip.Addr, error) {
 	p.t.Helper()
 	a := New(Config{
 		Store: p.store, Node: "node",
@@ -37,9 +37,6 @@ func (p *prober) decline(mac string, edit ...func(*ipam.Request)) (netip.Addr, e
 	r, _ := c.Request(nil, nil)
 	p.serial++
 	r.Tokens = []string{fmt.Sprint(p.serial)}
-	for _, f := range edit {
-		f(&r)
-	}
 	got, err := a.Allocate(p.t.Context(), Owner{Record: r.Tokens[0], Pod: Reference{Namespace: "ns", Name: "pod"}}, []ipam.Request{r})
 	if err != nil {
 		p.t.Fatal(err)
@@ -108,15 +105,16 @@ func TestForeignLeasesAreBounded(t *testing.T) {
 	}
 }
 
-func TestClaimedAddressIsNotDeclined(t *testing.T) {
-	p := &prober{t: t, store: NewMemory(), subnet: "10.0.0.0/24"}
-	var claim Claim
-	claim.Namespace, claim.Name = "ns", "vm"
-	if _, err := p.store.CreateClaim(t.Context(), claim); err != nil {
+func TestClaimKeepsOnlyAnAddressThatItsPodHasHad(t *testing.T) {
+	w, r := newScene(t), sticky(lowest(sparse))
+	first := w.gets("10.1.0.1", w.a, w.replica("web-0"), r)
+	if err := w.decline(first); err != nil {
 		t.Fatal(err)
 	}
-	_, err := p.decline("02:00:00:00:00:01", func(r *ipam.Request) { r.Claim = "vm" })
-	if all, _ := p.store.List(t.Context(), foreignHost); err == nil || !strings.Contains(err.Error(), "IPAMClaim ns/vm keeps") || len(all) > 0 {
-		t.Errorf("got %d foreign leases and %v; want none, and the claim's name", len(all), err)
+	w.stop(first)
+	w.stop(w.gets("10.1.0.2", w.b, w.replica("web-0"), r))
+	later := w.gets("10.1.0.2", w.a, w.replica("web-0"), r)
+	if err := w.decline(later); err == nil || !strings.Contains(err.Error(), "IPAMClaim ns/web-0.net1 keeps 10.1.0.2") {
+		t.Errorf("got %v, want the claim to keep its address", err)
 	}
 }

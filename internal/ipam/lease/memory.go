@@ -5,7 +5,6 @@ package lease
 
 import (
 	"context"
-	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -17,19 +16,21 @@ import (
 
 	"github.com/weftnet/weft/api/v1alpha1"
 	"github.com/weftnet/weft/internal/ipam"
+	"github.com/weftnet/weft/internal/kube/rest"
 )
 
-// Memory is a Store without a cluster, so it has no pods or nodes.
+// Memory is a Store without a cluster, so it has no pods, nodes or IPAMClaims.
 type Memory struct {
+	reader
+
 	mu       sync.Mutex
 	revision uint64
 	leases   map[string]*Lease
-	claims   map[string]Claim // by namespace/name
 }
 
 // NewMemory returns an empty Store.
 func NewMemory() *Memory {
-	return &Memory{leases: map[string]*Lease{}, claims: map[string]Claim{}}
+	return &Memory{reader: func(context.Context, rest.Resource, string, string, any) error { return ErrMissing }, leases: map[string]*Lease{}}
 }
 
 // stamp gives an object the next resource version, and a UID if it is new.
@@ -48,14 +49,20 @@ func (m *Memory) put(l *Lease, created bool) *Lease {
 	return l.DeepCopy()
 }
 
-func (m *Memory) checkVersion(l *Lease) error {
+// replace stores next, or deletes the lease if next is nil, provided that l is the stored version.
+func (m *Memory) replace(l, next *Lease) (*Lease, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	switch stored := m.leases[l.Name]; {
 	case stored == nil:
-		return ErrMissing
+		return nil, ErrMissing
 	case stored.UID != l.UID || stored.ResourceVersion != l.ResourceVersion:
-		return ErrConflict
+		return nil, ErrConflict
+	case next == nil:
+		delete(m.leases, l.Name)
+		return stored, nil
 	}
-	return nil
+	return m.put(next, false), nil
 }
 
 // Create implements Store.
@@ -79,24 +86,12 @@ func (m *Memory) Get(_ context.Context, name string) (*Lease, error) {
 }
 
 // Update implements Store.
-func (m *Memory) Update(_ context.Context, l *Lease) (*Lease, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if err := m.checkVersion(l); err != nil {
-		return nil, err
-	}
-	return m.put(l, false), nil
-}
+func (m *Memory) Update(_ context.Context, l *Lease) (*Lease, error) { return m.replace(l, l) }
 
 // Delete implements Store.
 func (m *Memory) Delete(_ context.Context, l *Lease) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if err := m.checkVersion(l); err != nil {
-		return err
-	}
-	delete(m.leases, l.Name)
-	return nil
+	_, err := m.replace(l, nil)
+	return err
 }
 
 // List implements Store. The result is sorted by name.
@@ -147,9 +142,6 @@ func (m *Memory) Spaces(ctx context.Context, network, current string) ([]string,
 	return appendSpaces([]string{current}, leases, network)[1:], err
 }
 
-// Pod implements Cluster.
-func (*Memory) Pod(context.Context, string, string) (Pod, error) { return Pod{}, ErrMissing }
-
 // Launchers implements Store.
 func (*Memory) Launchers(context.Context, string, types.UID) ([]Pod, error) { return nil, nil }
 
@@ -158,73 +150,14 @@ func (*Memory) VM(context.Context, string, metav1.OwnerReference) (metav1.OwnerR
 	return metav1.OwnerReference{}, ErrMissing
 }
 
-// Node implements Cluster.
-func (*Memory) Node(context.Context, string) (Node, error) { return Node{}, ErrMissing }
-
-// Claim implements Cluster.
-func (m *Memory) Claim(_ context.Context, namespace, name string) (Claim, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if c, ok := m.claims[namespace+"/"+name]; ok {
-		c.Status.IPs = slices.Clone(c.Status.IPs)
-		return c, nil
-	}
-	return Claim{}, ErrMissing
-}
-
-// Claims implements Store. The result is sorted by namespace and name.
-func (m *Memory) Claims(_ context.Context, namespace string) ([]Claim, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	var claims []Claim
-	for _, key := range slices.Sorted(maps.Keys(m.claims)) {
-		if c := m.claims[key]; namespace == "" || c.Namespace == namespace {
-			c.Status.IPs = slices.Clone(c.Status.IPs)
-			claims = append(claims, c)
-		}
-	}
-	return claims, nil
-}
+// Claims implements Store.
+func (*Memory) Claims(context.Context, string) ([]Claim, error) { return nil, nil }
 
 // CreateClaim implements Store.
-func (m *Memory) CreateClaim(_ context.Context, c Claim) (Claim, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	key := c.reference().String()
-	if _, ok := m.claims[key]; ok {
-		return Claim{}, ErrExists
-	}
-	c.Status = ClaimStatus{}
-	m.stamp(&c.ObjectMeta, true)
-	m.claims[key] = c
-	return c, nil
-}
+func (*Memory) CreateClaim(context.Context, Claim) (Claim, error) { return Claim{}, ErrMissing }
 
 // UpdateClaim implements Store.
-func (m *Memory) UpdateClaim(_ context.Context, c Claim) error {
-	_, err := m.changeClaim(c, func(stored *Claim) { stored.Status.IPs = slices.Clone(c.Status.IPs) })
-	return err
-}
+func (*Memory) UpdateClaim(context.Context, Claim) error { return ErrMissing }
 
 // SetClaimOwner implements Store.
-func (m *Memory) SetClaimOwner(_ context.Context, c Claim) (Claim, error) {
-	return m.changeClaim(c, func(stored *Claim) { stored.OwnerReferences = c.OwnerReferences })
-}
-
-func (m *Memory) changeClaim(c Claim, change func(stored *Claim)) (Claim, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	key := c.reference().String()
-	stored, ok := m.claims[key]
-	switch {
-	case !ok:
-		return Claim{}, ErrMissing
-	case stored.UID != c.UID || stored.ResourceVersion != c.ResourceVersion:
-		return Claim{}, ErrConflict
-	}
-	change(&stored)
-	m.stamp(&stored.ObjectMeta, false)
-	m.claims[key] = stored
-	stored.Status.IPs = slices.Clone(stored.Status.IPs)
-	return stored, nil
-}
+func (*Memory) SetClaimOwner(context.Context, Claim) (Claim, error) { return Claim{}, ErrMissing }

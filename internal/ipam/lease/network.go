@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -22,8 +21,10 @@ const (
 	// editDelay is how long a network gives out no address after its IPAM plugin or space has changed.
 	// In that time, every agent sees the edit and leases the addresses of its running pods.
 	editDelay = 10 * time.Second
-	// protectDelay batches the changes of records that follow an edit.
-	protectDelay = 250 * time.Millisecond
+	// planTime is how long an ADD that was planned before an edit may take.
+	planTime = 2 * time.Minute
+	// memoryTime is how long a node remembers a deleted network, and a network's former and other spaces.
+	memoryTime = time.Hour
 )
 
 // Network is the part of a NAD that decides where its addresses are leased.
@@ -36,6 +37,8 @@ type Network struct {
 	Space  string
 	Ranges []ipam.Range
 	Static []ipam.Address
+	// Keeps is false if the network is known to keep no address in an IPAMClaim.
+	Keeps bool
 	// Segment is equal for networks that are known to be on one layer 2 segment.
 	Segment string
 }
@@ -53,7 +56,8 @@ func ParseNetwork(name, config string) Network {
 	var named struct{ Name string }
 	_ = json.Unmarshal([]byte(config), &named) // the name is optional
 	_, base, _ := strings.Cut(name, "/")
-	return Network{Name: name, CNIName: cmp.Or(named.Name, base), Type: c.Type, Space: c.Space, Ranges: c.Ranges, Static: c.Static}
+	keeps := c.Sticky || c.Path != "" || c.Type != ipam.Type || strings.Contains(strings.ToLower(config), "allowpersistentips")
+	return Network{Name: name, CNIName: cmp.Or(named.Name, base), Type: c.Type, Space: c.Space, Ranges: c.Ranges, Static: c.Static, Keeps: keeps}
 }
 
 // watchedNetwork is the last version of a NAD that the node has seen.
@@ -61,6 +65,7 @@ type watchedNetwork struct {
 	Network
 
 	edited  time.Time // when the type or space last changed
+	former  string    // the space before that edit
 	deleted time.Time // the entry stays for a while, because recreating a NAD is an edit too
 }
 
@@ -71,14 +76,14 @@ func (a *Allocator) SetNetwork(n Network) {
 	defer a.mu.Unlock()
 	now := a.sched.now()
 	old, seen := a.networks[n.Name]
-	next := watchedNetwork{Network: n, edited: old.edited}
+	next := watchedNetwork{Network: n, edited: old.edited, former: old.former}
 	if seen && n.Type != "" && (n.Type != old.Type || n.Space != old.Space) {
-		next.edited, a.editedAt = now, now
+		next.edited, next.former, a.editedAt = now, old.Space, now
 		delete(a.spaces, n.Name)
 	}
 	a.networks[n.Name] = next
 	if n.Type != "" && (n.Type != old.Type || n.Space != old.Space || !slices.Equal(n.Static, old.Static)) {
-		a.protectSoon()
+		a.restoreIn(restoreDelay)
 	}
 }
 
@@ -92,12 +97,21 @@ func (a *Allocator) DeleteNetwork(name string) {
 	}
 }
 
-// forgetNetworks drops long-deleted networks, and the other spaces of all, which may be empty by now.
-// The caller holds mu.
+// forgetNetworks drops long-deleted networks.
 func (a *Allocator) forgetNetworks() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	now := a.sched.now()
-	maps.DeleteFunc(a.spaces, func(name string, s *spaceList) bool { return len(s.others) > 0 || !a.networks[name].deleted.IsZero() })
-	maps.DeleteFunc(a.networks, func(_ string, n watchedNetwork) bool { return !n.deleted.IsZero() && now.Sub(n.deleted) > listInterval })
+	maps.DeleteFunc(a.spaces, func(name string, _ *spaceList) bool { return !a.networks[name].deleted.IsZero() })
+	maps.DeleteFunc(a.networks, func(_ string, n watchedNetwork) bool { return !n.deleted.IsZero() && now.Sub(n.deleted) > memoryTime })
+}
+
+// apart returns the second network, and whether the two are known to be on different segments.
+func (a *Allocator) apart(first, second string) (Network, bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	x, y := a.networks[first], a.networks[second]
+	return y.Network, x.Segment != "" && y.Segment != "" && x.Segment != y.Segment
 }
 
 // currentSpace returns the space in which a request's addresses belong now. The caller holds mu.
@@ -147,76 +161,4 @@ func (a *Allocator) checkEdits(requests []ipam.Request, edited time.Time) error 
 		return errors.New("a network's ipam.type or network_name was changed during the allocation")
 	}
 	return nil
-}
-
-// spaceList holds the spaces, other than the current one, in which a network has leases.
-type spaceList struct {
-	current string
-	loaded  chan struct{}
-	others  []string
-	err     error
-}
-
-// otherSpaces asks once per network and edit. Concurrent calls share the request.
-func (a *Allocator) otherSpaces(ctx context.Context, r *ipam.Request) ([]string, error) {
-	for {
-		a.mu.Lock()
-		list := a.spaces[r.Network]
-		if list == nil || list.current != r.Space || list.err != nil {
-			list = &spaceList{current: r.Space, loaded: make(chan struct{})}
-			a.spaces[r.Network] = list
-			a.mu.Unlock()
-			others, err := a.cfg.Store.Spaces(ctx, r.Network, r.Space)
-			a.mu.Lock()
-			list.others, list.err = others, err
-			a.mu.Unlock()
-			close(list.loaded)
-			return others, err
-		}
-		a.mu.Unlock()
-		if !a.sched.await(ctx, list.loaded) {
-			return nil, fmt.Errorf("list addressleases: %w", ctx.Err())
-		}
-		if list.err == nil {
-			return list.others, nil
-		}
-	}
-}
-
-// checkOtherSpaces returns ErrInUse if the assignment's network leased addr to someone else under an earlier
-// network_name. That protects the pods of a node whose agent has not seen the edit.
-func (a *Allocator) checkOtherSpaces(ctx context.Context, s *assignment, addr netip.Addr) error {
-	spaces, err := a.otherSpaces(ctx, s.request)
-	if err != nil {
-		return err
-	}
-	for _, space := range spaces {
-		l, err := a.cfg.Store.Get(ctx, Name(space, addr))
-		if err == nil && l.Spec.Network == s.request.Network {
-			_, err = a.admit(ctx, s, l)
-		}
-		if err != nil && !errors.Is(err, ErrMissing) {
-			return err
-		}
-	}
-	return nil
-}
-
-// checkKept returns ErrClaim unless the assignment's claim leased addr under an earlier network_name. Only
-// a lease lets a claim keep an address that has left the range.
-func (a *Allocator) checkKept(ctx context.Context, s *assignment, addr netip.Addr) error {
-	spaces, err := a.otherSpaces(ctx, s.request)
-	if err != nil {
-		return err
-	}
-	for _, space := range spaces {
-		switch l, err := a.cfg.Store.Get(ctx, Name(space, addr)); {
-		case err == nil && l.Spec.Network == s.request.Network && sameClaim(l.Spec.Claim, s.claim):
-			return nil
-		case err != nil && !errors.Is(err, ErrMissing):
-			return err
-		}
-	}
-	return fmt.Errorf("%w %s: its address %s has no lease and is excluded from range %s; delete the claim to get a new address",
-		ErrClaim, s.claim, addr, s.from.Subnet)
 }

@@ -4,6 +4,7 @@
 package lease
 
 import (
+	"cmp"
 	"net/netip"
 	"testing"
 	"time"
@@ -53,17 +54,49 @@ func TestNetworkNameChangesWhileAgentsAreDown(t *testing.T) {
 	w.gets("10.1.0.1", w.b, w.barePod(), separate)
 }
 
-func TestIdleClaimKeepsItsAddressThroughNewNameAndRange(t *testing.T) {
-	w := newScene(t)
-	w.del(w.gets("10.1.0.1", w.a, w.replica("web-0"), sticky(lowest(request("10.1.0.1-10.1.0.9/24")))))
-	w.run(time.Second)
-	w.rename("red")
-	w.settle()
-	moved := request("10.1.0.20-10.1.0.29/24")
-	w.gets("10.1.0.1", w.b, w.replica("web-0"), sticky(moved))
+// twin adds the NAD other/net, with the same range, and puts both on the given segments.
+func (sc scene) twin(space, segment string) ipam.Request {
+	r := lowest(sparse)
+	r.Network, r.Space = "other/net", space
+	sc.network.Segment, sc.network.Ranges = "br1", r.Ranges
+	for _, n := range sc.nodes {
+		n.agent.SetNetwork(sc.network)
+		n.agent.SetNetwork(Network{Name: r.Network, Type: ipam.Type, Space: space, Segment: segment, Ranges: r.Ranges})
+	}
+	return r
+}
 
-	w.newClaim("vm", "10.1.0.2/24") // never leased
-	w.addWants(ErrClaim, w.b, w.launcher("vmi"), withClaim(moved, "vm"))
+func TestTwoNADsOfOneSegmentGetNetworkName(t *testing.T) {
+	w, r := newScene(t), lowest(sparse)
+	w.stop(w.gets("10.1.0.1", w.a, w.replica("web-0"), sticky(r)))
+	w.gets("10.1.0.2", w.a, w.barePod(), r)
+	twin := w.twin("red", "br1") // it never had a lease without the name
+	w.gets("10.1.0.3", w.b, w.barePod(), twin)
+	w.gets("10.1.0.4", w.a, w.barePod(), r)
+	for range 10 { // the world fails the test on a duplicate
+		first, second := w.startAdd(w.a, w.barePod(), r), w.startAdd(w.b, w.barePod(), twin)
+		if err := cmp.Or(w.wait(first).err, w.wait(second).err); err != nil {
+			t.Fatal(err)
+		}
+	}
+	w.leasesAfter(time.Minute, 24)
+
+	w.rename("red") // no operator leases the idle claim's address there
+	w.settle()
+	if got := w.add(w.nodes[2], w.barePod(), twin).addrs[0]; got.String() == "10.1.0.1" {
+		t.Errorf("got %s of the other NAD's claim", got)
+	}
+}
+
+func TestSeparateSegmentsReuseASubnet(t *testing.T) {
+	for _, c := range []struct{ space, segment string }{{"", "br2"}, {"blue", "br1"}} {
+		w := newScene(t)
+		w.rename(c.space)
+		w.run(2 * memoryTime)
+		w.gets("10.1.0.1", w.a, w.barePod(), lowest(sparse))
+		w.sandboxes[0].addrs = nil // the world has one segment
+		w.gets("10.1.0.1", w.b, w.barePod(), w.twin("red", c.segment))
+	}
 }
 
 func TestEditDuringAllocationFailsIt(t *testing.T) {
@@ -96,7 +129,7 @@ func TestSwitchFromHostLocal(t *testing.T) {
 	w.ranges = sparse
 	w.useHostLocal()
 	first, twin := w.hostLocalPod(w.a, w.barePod()), w.hostLocalPod(w.b, w.barePod()) // both have 10.1.0.1
-	w.leasesAfter(2*listInterval, 0)
+	w.leasesAfter(2*time.Hour, 0)
 	w.edit(func(n *Network) { n.Type = ipam.Type })
 	w.run(watchLag)
 	w.hostLocalPod(w.b, w.barePod()) // planned before the edit
@@ -143,7 +176,7 @@ func TestNodeNeverPicksAddressThatItHolds(t *testing.T) {
 	clear(w.mem.leases)
 	w.gets("10.1.0.2", w.a, w.barePod(), r)
 	w.addWants(ErrInUse, w.a, w.barePod(), asking(r, first.addrs[0]))
-	w.leasesAfter(2*time.Second, 3) // long before the hourly list
+	w.leasesAfter(2*time.Second, 3) // although no watch has shown the loss
 }
 
 func TestFirstAddressesOfNetworkShareOneList(t *testing.T) {

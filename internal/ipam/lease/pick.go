@@ -6,6 +6,7 @@ package lease
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -53,7 +54,11 @@ type search struct {
 // pick calls create until it returns anything but ErrExists, or the range is full.
 func (p *picker) pick(ctx context.Context, r *ipam.Request, from ipam.Range, create func(netip.Addr) error) error {
 	s := &search{p, r.Space, from.Usable, r.Order == ipam.OrderLowest, create, map[netip.Addr]bool{}}
-	errFull := &FullError{Network: r.Network, Space: r.Space, Subnet: from.Subnet}
+	pool := from.Subnet.String()
+	if r.Space != "" {
+		pool += fmt.Sprintf(" (network_name %q)", r.Space)
+	}
+	errFull := fmt.Errorf(`%w in range %s; enlarge the range, or run "weft get addresses -A" to see the holders`, ErrFull, pool)
 	if freed, full := s.stillFull(ctx); full || len(s.usable) == 0 {
 		if err := s.tryEach(freed); !errors.Is(err, ErrExists) {
 			return err

@@ -15,7 +15,8 @@ import (
 // running pods. It needs only the API server.
 func Reason(ctx context.Context, c Cluster, l *Lease) (string, error) {
 	if foreign(l, time.Now()) {
-		return foreignReason(l), nil
+		return fmt.Sprintf("the host with MAC %s answered a probe, so it is reserved until %s; add it to ipam.exclude",
+			l.Annotations[foreignMAC], l.Annotations[foreignUntil]), nil
 	}
 	if len(l.Spec.Holders) == 0 {
 		switch ok, err := claimed(ctx, c, l); {

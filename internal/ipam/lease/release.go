@@ -35,26 +35,64 @@ type hold struct {
 	lease *Lease
 	addr  netip.Addr
 
-	// Allocator.mu guards these.
-	due     time.Time // of the next check; zero if only a changed record can release it
-	ended   time.Time // when the pod was first seen to be gone
-	waiting bool
-	failing bool
+	holdState // guarded by Allocator.mu
 }
 
-// remember records that l has a holder of this node. The caller must arrange for a check.
-func (a *Allocator) remember(l *Lease, holder Holder) *hold {
-	h := &hold{holdKey: holdKey{l.Name, holder}, lease: l, addr: addressOf(l.Name)}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if old := a.held[h.holdKey]; old != nil {
-		h.due, h.ended, h.waiting, h.failing = old.due, old.ended, old.waiting, old.failing
-	}
+type holdState struct {
+	due              time.Time // of the next check; zero if only a changed record can release it
+	ended            time.Time // when the pod was first seen to be gone
+	waiting, failing bool
+	picked           bool // this process chose the address for this holder
+	dropping         bool
+	lost             bool // a later version of the lease lacks the holder, or the lease is gone
+}
+
+// remember records that l has a holder of this node. The caller holds mu, and arranges for a check.
+func (a *Allocator) remember(l *Lease, holder Holder) (h *hold, changed bool) {
 	maps.DeleteFunc(a.held, func(k holdKey, _ *hold) bool { // imported holders that were replaced
 		return k.name == l.Name && k.holder.Token == "" && !slices.Contains(l.Spec.Holders, k.holder)
 	})
+	h = &hold{holdKey: holdKey{l.Name, holder}, lease: l, addr: addressOf(l.Name)}
+	if old := a.held[h.holdKey]; old != nil {
+		if old.lease.UID == l.UID && old.lease.ResourceVersion == l.ResourceVersion {
+			return old, false // it stays lost if the watch has overtaken this response
+		}
+		h.holdState = old.holdState
+		h.lost, h.dropping = false, false
+	}
 	a.held[h.holdKey] = h
-	return h
+	return h, true
+}
+
+// Observe reports the next version of a lease that has or had this node's label. l is nil if the lease
+// was deleted or lost the label. It may be older than the node's own writes, so it only causes checks.
+func (a *Allocator) Observe(name string, l *Lease) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, h := range a.held {
+		if h.name != name {
+			continue
+		}
+		if h.lost = l == nil || !slices.Contains(l.Spec.Holders, h.holder); h.lost && !h.dropping {
+			a.restoreIn(restoreDelay)
+		}
+	}
+	if l != nil {
+		a.rememberAll(l)
+	}
+}
+
+// rememberAll records this node's holders of l, and makes Run check those that changed. The caller holds mu.
+func (a *Allocator) rememberAll(l *Lease) {
+	for _, holder := range l.Spec.Holders {
+		if holder.Node != a.cfg.Node {
+			continue
+		}
+		if h, changed := a.remember(l, holder); changed {
+			h.due = a.sched.now()
+			a.wake.Raise()
+		}
+	}
 }
 
 func (a *Allocator) forget(h *hold) {
@@ -83,10 +121,12 @@ func (a *Allocator) holds(match func(*hold) bool) (all []*hold) {
 // Changed reports that a record was changed or removed, or any record for "".
 func (a *Allocator) Changed(record string) {
 	a.recheck(record)
+	// An ADD may have ended that was planned before an edit, or whose lease was lost while it ran.
+	lost := a.holds(func(h *hold) bool { return h.lost && !h.dropping })
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.sched.now().Sub(a.editedAt) < settleTime { // an ADD that was planned before the edit may have ended
-		a.protectSoon()
+	if len(lost) > 0 || a.sched.now().Sub(a.editedAt) < planTime {
+		a.restoreIn(restoreDelay)
 	}
 }
 

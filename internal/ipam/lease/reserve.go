@@ -34,7 +34,7 @@ func (c *Collector) Reserve(ctx context.Context, leases []*Lease, claims []Claim
 		named[n.CNIName] = append(named[n.CNIName], n)
 	}
 	for _, claim := range claims {
-		for _, addr := range claim.addresses() {
+		for _, addr := range claim.Addresses() {
 			n, ok := networkOf(named[claim.Spec.Network], claim.Namespace, addr, leasedOn[claimAddress{claim.reference().String(), addr}])
 			if !ok || exists[Name(n.Space, addr)] {
 				continue
@@ -57,7 +57,7 @@ func (c *Collector) Reserve(ctx context.Context, leases []*Lease, claims []Claim
 func networkOf(named []Network, namespace string, addr netip.Addr, known string) (Network, bool) {
 	var local, all []Network
 	for _, n := range named {
-		if known != "" && n.Name != known || !slices.ContainsFunc(n.Ranges, func(r ipam.Range) bool { return r.Contains(addr) }) {
+		if known != "" && n.Name != known || !slices.ContainsFunc(n.Ranges, func(r ipam.Range) bool { return r.InSubnet(addr) }) {
 			continue
 		}
 		if all = append(all, n); strings.HasPrefix(n.Name, namespace+"/") {
@@ -66,6 +66,12 @@ func networkOf(named []Network, namespace string, addr netip.Addr, known string)
 	}
 	if len(local) > 0 {
 		all = local
+	}
+	excludes := func(n Network) bool {
+		return !slices.ContainsFunc(n.Ranges, func(r ipam.Range) bool { return r.Contains(addr) })
+	}
+	if usable := slices.DeleteFunc(slices.Clone(all), excludes); len(usable) > 0 {
+		all = usable // otherwise the address stays reserved until its pod starts, as it would with its lease
 	}
 	if len(all) == 0 || slices.ContainsFunc(all, func(n Network) bool { return n.Space != all[0].Space }) {
 		return Network{}, false

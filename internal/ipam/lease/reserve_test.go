@@ -48,6 +48,7 @@ func TestNetworkOfClaim(t *testing.T) {
 		"named by a lease":  {[]Network{network("a/net", "red"), network("ns/net", "blue")}, "a/net", "a/net"},
 		"copies":            {[]Network{network("a/net", "red"), network("b/net", "red")}, "", "a/net"},
 		"ambiguous":         {[]Network{network("a/net", "red"), network("b/net", "blue")}, "", ""},
+		"excluded":          {[]Network{{Name: "ns/net", Ranges: request("10.0.0.2-10.0.0.9/24").Ranges}}, "", "ns/net"},
 		"another range":     {[]Network{{Name: "ns/net", Ranges: sparse.Ranges}}, "", ""},
 	} {
 		if got, ok := networkOf(tt.networks, "ns", onlyAddr, tt.known); got.Name != tt.want || ok != (tt.want != "") {

@@ -15,33 +15,46 @@ import (
 	"github.com/weftnet/weft/internal/ipam"
 )
 
-// list reads the node's leases, makes their checks due and creates those that are missing.
+const (
+	// A conflict is reported once it has lasted conflictGrace, because a stale holder's agent removes it
+	// sooner. A stale lease without holders lasts until the operator's next sweep.
+	conflictGrace     = 5 * time.Second
+	idleConflictGrace = 2 * time.Minute
+	conflictInterval  = time.Hour // between reports; the alert WeftAddressConflict relies on it
+)
+
+// errSettled means that a lease accounts for an interface without a holder of this node: the interface
+// has declined the address and is being removed, or holds it under the node's former name.
+var errSettled = errors.New("the lease needs no repair")
+
+// restoreAll leases the addresses in the node's records that have no lease in their network's space.
+func (a *Allocator) restoreAll(ctx context.Context, relist bool) error {
+	uses := a.readUses(ctx)
+	if relist {
+		if err := a.list(ctx); err != nil {
+			return err
+		}
+	}
+	a.forgetNetworks()
+	return errors.Join(a.shareVMs(ctx, uses), a.restoreMissing(ctx, uses))
+}
+
+// list does for all of the node's leases what Observe does for one.
 func (a *Allocator) list(ctx context.Context) error {
-	uses := a.readUses(ctx) // before the list, which must then contain all of them
+	before := a.holds(func(*hold) bool { return true })
 	leases, err := a.cfg.Store.List(ctx, a.cfg.Node)
 	if err != nil {
 		return err
 	}
-	var listed []*hold
-	for _, l := range leases {
-		for _, h := range l.Spec.Holders {
-			if h.Node == a.cfg.Node {
-				listed = append(listed, a.remember(l, h))
-			}
-		}
-	}
-	a.recheck("")
 	a.mu.Lock()
-	a.listed = true
-	a.forgetNetworks()
-	a.mu.Unlock()
-	return errors.Join(a.upgradeVMs(ctx, uses), a.restoreMissing(ctx, uses, listed))
-}
-
-// protect leases the addresses that an edit of their network has left without a lease. It needs no list.
-func (a *Allocator) protect(ctx context.Context) error {
-	uses := a.readUses(ctx)
-	return a.restoreMissing(ctx, uses, a.holds(func(*hold) bool { return true }))
+	defer a.mu.Unlock()
+	for _, h := range before {
+		h.lost = h.lost || !slices.ContainsFunc(leases, func(l *Lease) bool { return l.Name == h.name && slices.Contains(l.Spec.Holders, h.holder) })
+	}
+	for _, l := range leases {
+		a.rememberAll(l)
+	}
+	return nil
 }
 
 // readUses returns the addresses in the node's records that must have a lease, in their networks'
@@ -56,36 +69,21 @@ func (a *Allocator) readUses(ctx context.Context) []Use {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.recordedUsers = map[netip.Addr][]user{}
-	var needed []Use
+	a.recorded = []Use{}
 	for _, u := range uses {
-		r := &u.Request
-		if len(r.Tokens) == 0 || len(r.Tokens) != len(u.Result.Addresses) {
-			continue
-		}
-		r.Space = a.currentSpace(r)
-		wanted := !u.Unleased || a.networks[r.Network].adopts(u.Result.Addresses[0].Address.Addr())
-		for i, got := range u.Result.Addresses {
-			addr := got.Address.Addr()
-			a.recordedUsers[addr] = append(a.recordedUsers[addr], user{a.holder("", u.Owner, r, i), r.Network, r.Space, wanted})
-		}
-		if wanted {
-			needed = append(needed, u)
+		if n := len(u.Request.Tokens); n > 0 && n == len(u.Result.Addresses) {
+			u.Request.Space = a.currentSpace(&u.Request)
+			a.recorded = append(a.recorded, u)
 		}
 	}
-	return needed
+	return slices.DeleteFunc(slices.Clone(a.recorded), func(u Use) bool { return !a.needsLease(u) })
 }
 
-// adopts reports whether a running pod's address needs a lease, although it was given out without one.
-func (n watchedNetwork) adopts(addr netip.Addr) bool {
-	return n.Type == ipam.Type && !slices.ContainsFunc(n.Static, func(s ipam.Address) bool { return s.Address.Addr() == addr })
-}
-
-// user is an interface of this node that had an address when the records were last read.
-type user struct {
-	holder         Holder
-	network, space string
-	leased         bool // the address belongs in space
+// needsLease is false for an address from another IPAM plugin that its network still uses, and for one
+// that the network gives to every pod. The caller holds mu.
+func (a *Allocator) needsLease(u Use) bool {
+	n, addr := a.networks[u.Request.Network], u.Result.Addresses[0].Address.Addr()
+	return !u.Unleased || n.Type == ipam.Type && !slices.ContainsFunc(n.Static, func(s ipam.Address) bool { return s.Address.Addr() == addr })
 }
 
 // checkOwn returns an error if an interface of this node has addr: ErrExists if the address has its
@@ -97,10 +95,10 @@ func (a *Allocator) checkOwn(ctx context.Context, s *assignment, addr netip.Addr
 		holders = append(holders, h.holder)
 	}
 	a.mu.Lock()
-	for _, u := range a.recordedUsers[addr] {
-		if u.network == s.request.Network || u.leased && u.space == s.request.Space {
-			u.holder.Journal = s.holder.Journal
-			holders = append(holders, u.holder)
+	for _, u := range a.recorded {
+		i := slices.IndexFunc(u.Result.Addresses, func(got ipam.Address) bool { return got.Address.Addr() == addr })
+		if i >= 0 && (u.Request.Network == s.request.Network || u.Request.Space == s.request.Space && a.needsLease(u)) {
+			holders = append(holders, a.holder(s.holder.Journal, u.Owner, &u.Request, i))
 		}
 	}
 	a.mu.Unlock()
@@ -110,17 +108,15 @@ func (a *Allocator) checkOwn(ctx context.Context, s *assignment, addr netip.Addr
 	if _, err := a.cfg.Store.Get(ctx, name); !errors.Is(err, ErrMissing) {
 		return cmp.Or(err, ErrExists)
 	}
-	a.mu.Lock()
-	a.listWithin(time.Second)
-	a.mu.Unlock()
+	a.Reconnected()
 	return fmt.Errorf("%w: another interface on node %s has %s; its lease is being recreated", ErrInUse, a.cfg.Node, addr)
 }
 
 // restoreMissing restores the uses that lack a hold for one of their addresses.
-func (a *Allocator) restoreMissing(ctx context.Context, uses []Use, holds []*hold) error {
+func (a *Allocator) restoreMissing(ctx context.Context, uses []Use) error {
 	type entry struct{ name, token string }
 	present := map[entry]bool{}
-	for _, h := range holds {
+	for _, h := range a.holds(func(h *hold) bool { return !h.lost }) {
 		present[entry{h.name, h.holder.Token}] = true
 	}
 	lost := slices.DeleteFunc(uses, func(u Use) bool {
@@ -128,32 +124,53 @@ func (a *Allocator) restoreMissing(ctx context.Context, uses []Use, holds []*hol
 			return present[entry{Name(u.Request.Space, got.Address.Addr()), token}]
 		})
 	})
-	return cmp.Or(a.sched.each(len(lost), func(i int) error { return a.restore(ctx, lost[i]) })...)
+	errs := a.sched.each(len(lost), func(i int) error { return a.restore(ctx, lost[i]) })
+	for _, i := range a.lastingConflicts(lost, errs) {
+		a.cfg.Log.ErrorContext(ctx, "a pod's address is leased to another interface; delete this pod to end the conflict", "pod", lost[i].Pod.String(), "error", errs[i])
+		if a.cfg.Conflict != nil {
+			a.cfg.Conflict(lost[i], errs[i])
+		}
+	}
+	return cmp.Or(errs...)
 }
 
-// restore creates the leases of a running interface, or reports that it has a duplicate address.
+// restore creates the leases of a running interface.
 func (a *Allocator) restore(ctx context.Context, u Use) error {
 	if !a.live(u) {
 		return nil
 	}
 	err := a.verify(ctx, u, true)
-	if !a.live(u) {
+	if !a.live(u) || errors.Is(err, errSettled) {
 		return nil
 	}
 	if err == nil {
 		a.cfg.Log.WarnContext(ctx, "created the missing lease of an address in use", "pod", u.Pod.String(), "interface", u.Request.Interface)
 	}
-	if !errors.Is(err, ErrInUse) {
-		return err
-	}
+	return err
+}
+
+// lastingConflicts takes the result of restoring each use, and returns the indices of those to report.
+func (a *Allocator) lastingConflicts(uses []Use, errs []error) (report []int) {
 	a.mu.Lock()
-	a.stats.Conflicts++
-	a.mu.Unlock()
-	a.cfg.Log.ErrorContext(ctx, "a pod's address is leased to another interface; delete this pod to end the conflict", "pod", u.Pod.String(), "error", err)
-	if a.cfg.Conflict != nil {
-		a.cfg.Conflict(u, err)
+	defer a.mu.Unlock()
+	now, conflicts := a.sched.now(), map[string]time.Time{}
+	for i, u := range uses {
+		e, ok := errors.AsType[inUseError](errs[i])
+		if !ok {
+			continue
+		}
+		since, grace := cmp.Or(a.conflicts[u.Request.Tokens[0]], now), conflictGrace
+		if len(e.lease.Spec.Holders) == 0 {
+			grace = idleConflictGrace
+		}
+		if now.Sub(since) >= grace {
+			since, report = now.Add(conflictInterval), append(report, i)
+			a.stats.Conflicts++
+		}
+		conflicts[u.Request.Tokens[0]] = since
 	}
-	return nil
+	a.conflicts = conflicts
+	return report
 }
 
 // live reports whether the record still has a use. A successor may have replaced its holder otherwise.
@@ -194,7 +211,7 @@ func (a *Allocator) verify(ctx context.Context, u Use, running bool) error {
 	return errors.Join(a.sched.each(len(assignments), func(i int) error {
 		s, addr := assignments[i], u.Result.Addresses[i].Address.Addr()
 		s.from.Requested, s.running, s.unleased = addr, running, u.Unleased
-		if slices.Contains(claim.addresses(), addr) && !s.from.Outside {
+		if slices.Contains(claim.Addresses(), addr) {
 			s.claim = claim.reference()
 		}
 		if err := a.join(ctx, s, addr); err != nil {
@@ -211,7 +228,7 @@ func (a *Allocator) claimOf(ctx context.Context, u Use) (Claim, error) {
 		return Claim{}, nil
 	}
 	keeps := func(c Claim) bool {
-		return slices.ContainsFunc(u.Result.Addresses, func(got ipam.Address) bool { return slices.Contains(c.addresses(), got.Address.Addr()) })
+		return slices.ContainsFunc(u.Result.Addresses, func(got ipam.Address) bool { return slices.Contains(c.Addresses(), got.Address.Addr()) })
 	}
 	c, err := a.cfg.Store.Claim(ctx, u.Pod.Namespace, cmp.Or(r.Claim, stickyName(u.Pod.Name, r.Interface)))
 	switch {

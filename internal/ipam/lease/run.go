@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"net/http"
 	"time"
 
 	"github.com/weftnet/weft/internal/kube/rest"
@@ -14,14 +15,14 @@ import (
 )
 
 const (
-	// settleTime is twice the API server's default request timeout. No write is applied later.
-	settleTime     = 2 * time.Minute
-	listInterval   = time.Hour
-	maxListBackoff = time.Minute
-	flushTimeout   = 3 * time.Second
+	// restoreDelay batches the events that call for restoreAll.
+	restoreDelay = 250 * time.Millisecond
+	never        = 100 * 365 * 24 * time.Hour
+	flushTimeout = 3 * time.Second
 )
 
-// Run releases unused addresses until ctx ends, and once more after that.
+// Run releases unused addresses and recreates lost leases until ctx ends, and releases once more after
+// that. The caller watches the node's leases and passes each change to Observe.
 func (a *Allocator) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		a.wake.Await(ctx, a.step(ctx).Sub(a.sched.now()), 0)
@@ -38,25 +39,10 @@ func (a *Allocator) Run(ctx context.Context) error {
 // step does the work that is due and returns the time of the next.
 func (a *Allocator) step(ctx context.Context) time.Time {
 	_ = a.release(ctx) // it logs and reschedules its failures
-	if a.startList() {
-		err := a.list(ctx)
-		if err != nil && ctx.Err() == nil {
-			a.cfg.Log.WarnContext(ctx, "cannot reconcile this node's address leases; retrying", "error", err)
-		}
-		a.endList(err)
-	}
-	if a.startProtect() {
-		if err := a.protect(ctx); err != nil && ctx.Err() == nil {
-			a.cfg.Log.WarnContext(ctx, "cannot lease the addresses of running pods; retrying", "error", err)
-			a.endList(err)
-		}
-	}
+	a.restoreIfDue(ctx)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	next := a.listAt
-	if !a.protectAt.IsZero() && a.protectAt.Before(next) {
-		next = a.protectAt
-	}
+	next := a.restoreAt
 	for _, h := range a.held {
 		if !h.due.IsZero() && h.due.Before(next) {
 			next = h.due
@@ -65,81 +51,54 @@ func (a *Allocator) step(ctx context.Context) time.Time {
 	return next
 }
 
-// protectSoon schedules protect. The caller holds mu.
-func (a *Allocator) protectSoon() {
-	if a.protectAt.IsZero() {
-		a.protectAt = a.sched.now().Add(protectDelay)
+// restoreIn schedules restoreAll, unless it is due earlier. The caller holds mu.
+func (a *Allocator) restoreIn(d time.Duration) {
+	if at := a.sched.now().Add(d); at.Before(a.restoreAt) {
+		a.restoreAt = at
 		a.wake.Raise()
 	}
 }
 
-// startProtect reports whether protect is due. Until a list has succeeded, the next list does its work.
-func (a *Allocator) startProtect() bool {
+// restoreIfDue runs restoreAll, and schedules the retry after an error. A retry starts with a list, so
+// that a server that still fails gets one request and not one per lease.
+func (a *Allocator) restoreIfDue(ctx context.Context) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.protectAt.IsZero() || a.sched.now().Before(a.protectAt) {
-		return false
-	}
-	a.protectAt = time.Time{}
-	return a.listed
-}
-
-// startList reports whether a list is due, and if so schedules the one after it.
-func (a *Allocator) startList() bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	now := a.sched.now()
-	if now.Before(a.listAt) {
-		return false
-	}
-	a.listAt = now.Add(listInterval + a.jitter(listInterval/10))
-	if now.Before(a.settledAt) {
-		a.listAt = a.settledAt.Add(a.jitter(settleTime / 10))
-	}
-	return true
-}
-
-func (a *Allocator) endList(err error) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if err == nil {
-		a.listBackoff = 0
+	now, relist := a.sched.now(), a.relist
+	if now.Before(a.restoreAt) {
 		return
 	}
-	backoff := wake.Backoff{Min: time.Second, Max: maxListBackoff, Last: a.listBackoff}
-	if e, ok := errors.AsType[*rest.Error](err); ok && e.Status == nil && !e.TimedOut {
-		backoff.Max = 2 * releaseRetry // an unreachable server gets no load from retries
+	a.relist, a.restoreAt = false, now.Add(never)
+	a.mu.Unlock()
+	err := a.restoreAll(ctx, relist)
+	if err != nil && !errors.Is(err, ErrInUse) && ctx.Err() == nil {
+		a.cfg.Log.WarnContext(ctx, "cannot reconcile this node's address leases; retrying", "error", err)
 	}
-	a.listBackoff = backoff.Next()
-	a.listWithin(a.listBackoff)
-}
-
-// listWithin schedules a list between d/2 and d from now, unless one comes earlier. The caller holds mu.
-func (a *Allocator) listWithin(d time.Duration) {
-	if at := a.sched.now().Add(d - a.jitter(d/2)); at.Before(a.listAt) {
-		a.listAt = at
-		a.wake.Raise()
-	}
-}
-
-// expectLateWrite schedules two lists after an unanswered write: one in case it was applied, and one for
-// when it no longer can be.
-func (a *Allocator) expectLateWrite() {
 	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.settledAt = a.sched.now().Add(settleTime)
-	a.listWithin(max(pollInterval, a.listBackoff))
+	if err == nil {
+		a.backoff = 0
+		return
+	}
+	backoff := wake.Backoff{Min: time.Second, Max: time.Minute, Last: a.backoff}
+	if e, ok := errors.AsType[*rest.Error](err); ok && (e.Status == nil && !e.TimedOut || rest.Code(err) == http.StatusNotFound) {
+		backoff.Max = 2 * releaseRetry // retries cost little while the server is unreachable or lacks the CRD
+	}
+	a.backoff, a.relist = backoff.Next(), true
+	a.restoreIn(a.backoff - a.jitter(a.backoff/2))
 }
 
-// Reconnected makes Run list the node's leases soon. Call it after an API server outage or an import.
+// Reconnected makes Run list the node's leases soon. Call it when Observe may have missed a change.
 func (a *Allocator) Reconnected() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.listWithin(time.Second)
+	a.relist = true
+	a.restoreIn(time.Second - a.jitter(time.Second/2))
 }
 
 // Resync lists the node's leases, recreates lost ones and releases unused ones. It is for callers that
 // do not use Run.
 func (a *Allocator) Resync(ctx context.Context) error {
-	return cmp.Or(a.list(ctx), a.release(ctx))
+	err := a.restoreAll(ctx, true)
+	a.recheck("")
+	return cmp.Or(err, a.release(ctx))
 }

@@ -13,7 +13,7 @@ import (
 
 // admit returns the holders that stay if the assignment joins l. It returns ErrInUse if the assignment may not.
 func (a *Allocator) admit(ctx context.Context, s *assignment, l *Lease) ([]Holder, error) {
-	if !sameClaim(l.Spec.Claim, s.claim) {
+	if !sameClaim(l.Spec.Claim, s.claim) || foreign(l, a.sched.now()) && !s.from.Requested.IsValid() {
 		return nil, inUse(s, l, l.Spec.Holders)
 	}
 	// A restarted sandbox need not wait until Run has released its predecessor.
@@ -38,26 +38,23 @@ func (a *Allocator) admit(ctx context.Context, s *assignment, l *Lease) ([]Holde
 	return others, err
 }
 
-// admitOutside returns ErrInUse if another workload has the address on the assignment's segment.
+// admitOutside returns ErrInUse if a pod has the address on the assignment's segment and is not being replaced.
 func (a *Allocator) admitOutside(ctx context.Context, s *assignment, l *Lease, others []Holder) error {
 	rivals := slices.DeleteFunc(slices.Clone(others), func(h Holder) bool { return a.separate(s, l, h) })
 	if len(rivals) == 0 {
 		return nil
 	}
-	if ok, err := a.sameWorkload(ctx, s, rivals); ok || err != nil {
+	if ok, err := a.rollingOut(ctx, s, rivals); ok || err != nil {
 		return err
 	}
 	return inUse(s, l, rivals)
 }
 
 // separate reports whether a holder has the address on another segment than the assignment, and outside
-// the ranges of its own network too. An unknown network may be anywhere.
+// the ranges of its own network too.
 func (a *Allocator) separate(s *assignment, l *Lease, h Holder) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	ours, theirs := a.networks[s.request.Network], a.networks[l.NetworkOf(h)]
-	return ours.Segment != "" && theirs.Segment != "" && ours.Segment != theirs.Segment &&
-		!slices.ContainsFunc(theirs.Ranges, func(r ipam.Range) bool { return r.Contains(addressOf(l.Name)) })
+	theirs, apart := a.apart(s.request.Network, l.NetworkOf(h))
+	return apart && !slices.ContainsFunc(theirs.Ranges, func(r ipam.Range) bool { return r.Contains(addressOf(l.Name)) })
 }
 
 // sameClaim ignores the UID, which a restore from backup changes.
@@ -80,37 +77,37 @@ func (a *Allocator) migrating(ctx context.Context, s *assignment, others []Holde
 	if slices.ContainsFunc(others, func(h Holder) bool { return h.Pod == s.holder.Pod }) {
 		return false, nil
 	}
-	own, err := findPod(ctx, a.cfg.Store, s.holder.Pod)
-	if err != nil || own.Controller.Kind != vmiKind {
-		return false, err
-	}
-	return a.anyPod(ctx, s, others, func(p Pod) bool { return p.Controller.UID == own.Controller.UID })
+	own, pods, err := a.podsOf(ctx, s, others)
+	return own.Controller.Kind == vmiKind && slices.ContainsFunc(pods, func(p Pod) bool { return p.Controller.UID == own.Controller.UID }), err
 }
 
-// sameWorkload reports whether the assignment's pod is another holder, or belongs to the workload of one. A
-// rolling update starts the new pod before it stops the old one.
-func (a *Allocator) sameWorkload(ctx context.Context, s *assignment, others []Holder) (bool, error) {
+// rollingOut reports whether the assignment's pod is another holder, or replaces the holders of its
+// workload. A rolling update starts the new pod before it stops the old one.
+func (a *Allocator) rollingOut(ctx context.Context, s *assignment, others []Holder) (bool, error) {
 	if slices.ContainsFunc(others, func(h Holder) bool { return h.Pod == s.holder.Pod }) {
 		return true, nil
 	}
-	own, err := findPod(ctx, a.cfg.Store, s.holder.Pod)
-	if err != nil || own.Workload == "" {
-		return false, err
-	}
-	return a.anyPod(ctx, s, others, func(p Pod) bool { return p.Workload == own.Workload })
+	own, pods, err := a.podsOf(ctx, s, others)
+	pods = slices.DeleteFunc(pods, func(p Pod) bool { return p.Workload == "" || p.Workload != own.Workload })
+	return len(pods) > 0 && !slices.ContainsFunc(pods, own.replicaOf), err
 }
 
-// anyPod reports whether a holder's pod is in the assignment's namespace and matches. One is enough, because
-// the holders passed the same check with each other, and some of their pods may already be deleted.
-func (a *Allocator) anyPod(ctx context.Context, s *assignment, holders []Holder, matches func(Pod) bool) (bool, error) {
+// replicaOf reports whether two pods of one workload are meant to run side by side. Those of different
+// ReplicaSets are not, nor those of a VMI, nor those of a DaemonSet on one node.
+func (p Pod) replicaOf(other Pod) bool {
+	kind := p.Controller.Kind
+	return p.Controller.UID == other.Controller.UID && kind != vmiKind && (kind != "DaemonSet" || p.Node != other.Node)
+}
+
+// podsOf returns the assignment's pod, and the holders' pods in its namespace. A deleted pod is the zero Pod.
+func (a *Allocator) podsOf(ctx context.Context, s *assignment, holders []Holder) (own Pod, pods []Pod, err error) {
+	own, err = findPod(ctx, a.cfg.Store, s.holder.Pod)
 	for _, h := range holders {
-		if h.Pod.Namespace != s.holder.Pod.Namespace {
-			continue
-		}
-		p, err := findPod(ctx, a.cfg.Store, h.Pod)
-		if err != nil || matches(p) {
-			return err == nil, err
+		if err == nil && own.Controller.Kind != "" && h.Pod.Namespace == s.holder.Pod.Namespace {
+			var p Pod
+			p, err = findPod(ctx, a.cfg.Store, h.Pod)
+			pods = append(pods, p)
 		}
 	}
-	return false, nil
+	return own, pods, err
 }

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
@@ -29,6 +31,27 @@ func TestAddressOutsideRangesBelongsToOneWorkload(t *testing.T) {
 	w.leasesAfter(time.Second, 2)
 	w.del(next)
 	w.leasesAfter(time.Second, 0)
+}
+
+func TestReplicasDoNotShareAddress(t *testing.T) {
+	for _, c := range []struct {
+		kind, node string // of the second pod
+		want       error
+	}{
+		{"ReplicaSet", "a", ErrInUse}, {"StatefulSet", "b", ErrInUse}, {"DaemonSet", "b", ErrInUse}, {"DaemonSet", "a", nil}, {vmiKind, "b", nil},
+	} {
+		w, r := newScene(t), outside(request(), onlyAddr)
+		pod := func(node string) Reference {
+			ref := w.barePod()
+			w.pods[ref.Name] = Pod{UID: ref.UID, Node: node, Workload: "web", Controller: metav1.OwnerReference{Kind: c.kind, UID: "same"}}
+			return ref
+		}
+		if c.kind == "ReplicaSet" {
+			w.add(w.a, w.deployed("web"), r) // a pod of the old revision admits only one of the new
+		}
+		w.add(w.a, pod("a"), r)
+		w.addWants(c.want, w.b, pod(c.node), r)
+	}
 }
 
 // on returns a request for onlyAddr, outside the ranges of a network that all agents know.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/weftnet/weft/internal/ipam"
 )
@@ -104,9 +105,9 @@ func (w *world) restoreClaims(withLeases bool) {
 	}
 }
 
-// deployed returns a new pod of a Deployment.
+// deployed returns the pod of a Deployment's next revision.
 func (w *world) deployed(name string) Reference {
-	return w.newPod("", metav1.OwnerReference{Kind: "ReplicaSet", Name: name})
+	return w.newPod("", metav1.OwnerReference{Kind: "ReplicaSet", Name: name, UID: types.UID(w.id())})
 }
 
 // outside adds a request for an address that is not in the network's ranges.

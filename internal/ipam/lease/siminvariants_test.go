@@ -69,7 +69,7 @@ func (w *world) checkClaim(s *sandbox, r *ipam.Request, addr netip.Addr) {
 		if l.Spec.Claim == nil {
 			continue
 		}
-		if c := w.mem.claims[l.Spec.Claim.String()]; slices.Contains(c.addresses(), addr) {
+		if c := w.mem.claims[l.Spec.Claim.String()]; slices.Contains(c.Addresses(), addr) {
 			w.delivered[l.Name] = *c.reference()
 		}
 	}
@@ -135,7 +135,7 @@ func (w *world) checkAtRest() {
 	leases, _ := w.mem.List(context.Background(), "")
 	for _, l := range leases {
 		addr := netip.MustParseAddr(l.Spec.Address)
-		if len(l.Spec.Holders) == 0 && (l.Spec.Claim == nil || !slices.Contains(w.mem.claims[l.Spec.Claim.String()].addresses(), addr)) {
+		if len(l.Spec.Holders) == 0 && (l.Spec.Claim == nil || !slices.Contains(w.mem.claims[l.Spec.Claim.String()].Addresses(), addr)) {
 			w.violate(errLeak, "%s has neither holder nor claim", addr)
 		}
 		for _, h := range l.Spec.Holders {
@@ -157,7 +157,7 @@ func (w *world) checkNothingLost() {
 	}
 	claims, _ := w.mem.Claims(context.Background(), "")
 	for _, c := range claims {
-		for _, addr := range c.addresses() {
+		for _, addr := range c.Addresses() {
 			if w.without != operator && w.ranges.Ranges[0].Contains(addr) && w.mem.leases[Name(w.network.Space, addr)] == nil {
 				w.violate(errUnstable, "%s of claim %s has no lease", addr, c.Name)
 			}

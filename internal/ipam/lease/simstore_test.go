@@ -109,6 +109,7 @@ func (s simStore) write(ctx context.Context, verb string, l *Lease, apply func(c
 		stored, err := apply(ctx, &sent)
 		if err == nil {
 			w.checkWrite(s.node, before, stored)
+			w.notify(before, stored)
 		}
 		return stored, err
 	})

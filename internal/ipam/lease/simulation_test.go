@@ -43,7 +43,7 @@ const (
 	quarantineMark    safeguard = "knowledge of the quarantine"
 	readErrors        safeguard = "errors for unreadable records"
 	recordedAnswer    safeguard = "answer in the record"
-	settleList        safeguard = "list after late writes"
+	leaseWatch        safeguard = "watch of the node's leases"
 	operator          safeguard = "operator"
 	claimComparison   safeguard = "comparison of claims"
 	livePodRead       safeguard = "live read of the pod"
@@ -150,7 +150,7 @@ func (w *world) startPod(n *simNode) {
 	case i < 9:
 		s = w.startAdd(n, w.replica("web-"+which), sticky(w.ranges))
 	case i < 12:
-		if claimed := w.mem.claims["ns/vm"+which].addresses(); len(claimed) > 0 && claimed[0].Is4() && w.oneIn(2) {
+		if claimed := w.mem.claims["ns/vm"+which].Addresses(); len(claimed) > 0 && claimed[0].Is4() && w.oneIn(2) {
 			addr = claimed[0]
 		}
 		s = w.startAdd(n, w.barePod(), asking(single, addr))
@@ -257,7 +257,7 @@ func TestSimulationFailsWithout(t *testing.T) {
 		"resource version on update": errUnsafe, "resource version on delete": errUnsafe,
 		liveNodeRead: errUnsafe, vmiCheck: errUnsafe, journalID: errUnsafe, quarantineMark: errUnsafe, readErrors: errUnsafe,
 		claimVersionCheck: errUnstable, liveClaimRead: errUnstable,
-		recordedAnswer: errLeak, settleList: errLeak, operator: errLeak,
+		recordedAnswer: errLeak, leaseWatch: errLeak, operator: errLeak,
 		claimComparison: errUnstable, livePodRead: errUnsafe, recordCheck: errUnsafe, checkAfterAdd: errLeak,
 		workloadCheck: errUnsafe, otherSpaces: errUnsafe, editWait: errUnsafe, reservation: errUnstable,
 	} {

@@ -30,7 +30,7 @@ const (
 type world struct {
 	simClock
 
-	mem       *Memory
+	mem       *claimMemory
 	nodes     []*simNode
 	pods      map[string]Pod
 	sandboxes []*sandbox
@@ -52,6 +52,7 @@ type world struct {
 	requests, succeeded int
 	injected            map[injection]int
 	conflicts           []error
+	replaced            []string // the messages
 
 	segments map[string]string // by network
 }
@@ -72,10 +73,11 @@ type simNode struct {
 type simAgent struct {
 	*Allocator
 
-	ctx      context.Context
-	cancel   func()
-	stepping bool
-	next     time.Time
+	ctx       context.Context
+	cancel    func()
+	stepping  bool
+	next      time.Time
+	watchedAt time.Duration // when its watch delivers the latest event
 }
 
 // sandbox is one ADD and its record.
@@ -94,7 +96,7 @@ type sandbox struct {
 }
 
 func newWorld(seed uint64, nodes int) *world {
-	w := &world{mem: NewMemory(), pods: map[string]Pod{}, delivered: map[string]Reference{}, injected: map[injection]int{}}
+	w := &world{mem: newClaimMemory(), pods: map[string]Pod{}, delivered: map[string]Reference{}, injected: map[injection]int{}}
 	w.network, w.ranges = Network{Name: "ns/net", CNIName: "net", Type: ipam.Type}, single
 	w.rng = rand.New(rand.NewPCG(seed, 0))
 	for i := range nodes {
@@ -150,9 +152,6 @@ func (w *world) run(d time.Duration) {
 			a.wake.Clear()
 			a.stepping = true
 			w.spawn(func() {
-				if w.without == settleList {
-					a.settledAt = time.Time{}
-				}
 				if next := a.step(a.ctx); !next.Equal(a.next) {
 					a.next = next
 					w.after(next.Sub(w.now()), func() {})
@@ -184,6 +183,7 @@ func (w *world) startAgent(n *simNode) {
 		},
 		InUse:    func() ([]Use, error) { return w.uses(n), nil },
 		Conflict: func(_ Use, err error) { w.conflicts = append(w.conflicts, err) },
+		Replaced: func(_ Reference, message string) { w.replaced = append(w.replaced, message) },
 	}, w)
 	n.agent = a
 	for _, other := range w.nodes { // an edit reaches the other agents in less time than a start takes
@@ -361,7 +361,7 @@ func (w *world) importPod(n *simNode, addr netip.Addr) *sandbox {
 	s := w.newSandbox(n, w.barePod())
 	w.mem.put(Object("", w.network.Name, addr, Holder{Node: n.name, Container: s.Container, Pod: s.Pod, Interface: "net1"}), true)
 	w.configure(s, addr)
-	w.reconnect(n)
+	w.notify(nil, w.lease(addr))
 	return s
 }
 
@@ -388,6 +388,38 @@ func (w *world) reconnect(n *simNode) {
 	if n.partitioned = false; n.agent != nil {
 		w.showNetwork(n)
 		n.agent.Reconnected()
+	}
+}
+
+// notify sends a change of a lease to the watches of its nodes, late but in order. A partitioned node
+// misses it, and lists when it reconnects.
+func (w *world) notify(before, after *Lease) {
+	for _, n := range w.nodes {
+		labelled := func(l *Lease) bool {
+			return l != nil && slices.ContainsFunc(l.Spec.Holders, func(h Holder) bool { return h.Node == n.name })
+		}
+		a, name, now := n.agent, cmp.Or(before, after).Name, after
+		if a == nil || n.partitioned || w.without == leaseWatch || !labelled(before) && !labelled(after) {
+			continue
+		}
+		if !labelled(after) {
+			now = nil
+		}
+		lag := latency / 4
+		if w.faulty {
+			lag = w.upTo([]time.Duration{2 * latency, 3 * time.Second}[w.rng.IntN(2)])
+		}
+		a.watchedAt = max(a.watchedAt+1, w.elapsed+lag)
+		w.after(a.watchedAt-w.elapsed, func() { a.Observe(name, now) })
+	}
+}
+
+// deleteLeases deletes all leases, as an administrator does.
+func (w *world) deleteLeases() {
+	leases, _ := w.mem.List(context.Background(), "")
+	clear(w.mem.leases)
+	for _, l := range leases {
+		w.notify(l, nil)
 	}
 }
 

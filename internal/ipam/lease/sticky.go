@@ -47,64 +47,91 @@ func wantsSticky(pod Reference, r *ipam.Request) bool {
 
 // stickyClaims returns the claim of each sticky request, or nil. A claim is named after the interface
 // that first used it, and follows its network when the pod's list of networks changes.
-func (a *Allocator) stickyClaims(ctx context.Context, pod Reference, requests []ipam.Request) ([]*Claim, error) {
-	m := &claimMatcher{pod: pod, requests: requests, claims: make([]*Claim, len(requests))}
+func (a *Allocator) stickyClaims(ctx context.Context, pod Reference, requests []ipam.Request, all []*assignment) ([]*Claim, error) {
+	m := &claimMatcher{pod: pod, requests: slices.Clone(requests), claims: make([]*Claim, len(requests))}
 	if m.complete() {
 		return m.claims, nil
 	}
+	m.busy = a.claimsInUse(pod, all)
 	if slices.ContainsFunc(requests, func(r ipam.Request) bool { return r.VM && r.Sticky }) {
-		return a.vmClaims(ctx, pod, requests)
+		return m.claims, a.vmClaims(ctx, m)
 	}
-	var err error
-	if m.found, err = a.namedClaims(ctx, pod, requests); err != nil {
+	if err := a.matchNamed(ctx, m); err != nil {
 		return nil, err
 	}
-	m.busy = a.claimsInUse(pod)
-	m.assign(true, fitsRange)
 	if m.complete() && !slices.ContainsFunc(m.claims, func(c *Claim) bool { return c != nil && len(c.OwnerReferences) == 0 }) {
 		return m.claims, nil
 	}
 	p, err := findPod(ctx, a.cfg.Store, pod)
-	if err != nil {
-		return nil, err
+	if kind := p.Controller.Kind; err == nil {
+		err = a.matchRest(ctx, m, kind == statefulSet || kind == "") // an orphaned pod has no controller
 	}
-	// An orphaned pod has no controller.
-	if kind := p.Controller.Kind; !m.complete() && (kind == statefulSet || kind == "") {
-		if m.found, err = a.cfg.Store.Claims(ctx, pod.Namespace); err != nil {
-			return nil, err
-		}
-	}
-	m.assignRest()
-	if p.Controller.Kind != statefulSet {
-		return m.claims, nil
+	if err != nil || p.Controller.Kind != statefulSet {
+		return m.claims, err
 	}
 	return m.claims, cmp.Or(a.sched.each(len(requests), func(i int) error { return a.ensureClaim(ctx, m, i, p.Controller) })...)
 }
 
-// namedClaims returns the claims that are named after the interfaces of the sticky requests.
-func (a *Allocator) namedClaims(ctx context.Context, pod Reference, requests []ipam.Request) ([]Claim, error) {
-	claims := make([]Claim, len(requests))
-	err := cmp.Or(a.sched.each(len(requests), func(i int) (err error) {
-		if wantsSticky(pod, &requests[i]) {
-			claims[i], err = a.cfg.Store.Claim(ctx, pod.Namespace, stickyName(pod.Name, requests[i].Interface))
+// matchNamed serves the requests that allow an address of the claim that is named after their interface.
+func (a *Allocator) matchNamed(ctx context.Context, m *claimMatcher) error {
+	claims := make([]Claim, len(m.requests))
+	err := cmp.Or(a.sched.each(len(claims), func(i int) (err error) {
+		if m.open(i) {
+			claims[i], err = a.cfg.Store.Claim(ctx, m.pod.Namespace, stickyName(m.pod.Name, m.requests[i].Interface))
 		}
 		if errors.Is(err, ErrMissing) {
 			return nil
 		}
 		return err
 	})...)
-	return slices.DeleteFunc(claims, func(c Claim) bool { return c.UID == "" }), err
+	m.found = slices.DeleteFunc(claims, func(c Claim) bool { return c.UID == "" })
+	m.assign(true, allows)
+	return err
 }
 
-// claimsInUse returns, by claim name, the interfaces that a running pod already has.
-func (a *Allocator) claimsInUse(pod Reference) map[string]string {
+// matchRest serves the other requests, best match first. With list, it reads all claims of the namespace.
+func (a *Allocator) matchRest(ctx context.Context, m *claimMatcher, list bool) (err error) {
+	if list && !m.complete() {
+		m.found, err = a.cfg.Store.Claims(ctx, m.pod.Namespace)
+	}
+	for _, fits := range []func(ipam.Range, netip.Addr) bool{allows, ipam.Range.InSubnet} {
+		m.assign(true, fits)
+		m.assign(false, fits)
+	}
+	m.assign(true, nil)
+	return err
+}
+
+// claimsInUse returns, by claim name, the interfaces that a running pod or a migrating guest already has.
+func (a *Allocator) claimsInUse(pod Reference, assignments []*assignment) map[string]string {
 	busy := map[string]string{}
 	for _, h := range a.holds(func(h *hold) bool { return h.holder.Pod == pod && h.lease.Spec.Claim != nil }) {
 		if v, _ := a.check(h.holder, h.addr); v == used {
 			busy[h.lease.Spec.Claim.Name] = h.holder.Interface
 		}
 	}
+	for _, s := range assignments {
+		if s.guest != nil && s.guest.Spec.Claim != nil {
+			busy[s.guest.Spec.Claim.Name] = s.request.Interface
+		}
+	}
 	return busy
+}
+
+// joinFormerClaim gives a StatefulSet's pod the address that its claim has kept since the network was
+// sticky. In a full range, the pod would otherwise wait for the operator to release it.
+func (a *Allocator) joinFormerClaim(ctx context.Context, s *assignment) bool {
+	pod := s.holder.Pod
+	if s.claim != nil || !strings.HasSuffix(strings.TrimRight(pod.Name, "0123456789"), "-") {
+		return false
+	}
+	c, err := a.cfg.Store.Claim(ctx, pod.Namespace, stickyName(pod.Name, s.request.Interface))
+	i := slices.IndexFunc(c.Addresses(), s.from.Contains)
+	if err != nil || i < 0 || c.Spec.Network != s.request.CNIName {
+		return false
+	}
+	s.claim = c.reference()
+	return a.join(ctx, s, c.Addresses()[i]) == nil
 }
 
 // ensureClaim creates the claim of request i, or gives it an owner if it has lost its own to a restore
@@ -173,14 +200,6 @@ func (m *claimMatcher) assign(sameInterface bool, fits func(ipam.Range, netip.Ad
 	}
 }
 
-// assignRest serves the requests that have no claim of their own interface and range, best match first.
-func (m *claimMatcher) assignRest() {
-	m.assign(false, fitsRange)
-	m.assign(true, ipam.Range.InSubnet)
-	m.assign(false, ipam.Range.InSubnet)
-	m.assign(true, nil)
-}
-
 func (m *claimMatcher) belongs(c Claim, r *ipam.Request, sameInterface bool) bool {
 	return r.VM && c.fromExtensions(m.pod.Name, r.Interface) || c.Spec.Network == r.CNIName &&
 		(c.Name == stickyName(m.pod.Name, r.Interface) || c.Sticky(m.pod.Name) && (!sameInterface || c.Spec.Interface == r.Interface))
@@ -192,14 +211,7 @@ func (m *claimMatcher) free(c Claim, r *ipam.Request) bool {
 }
 
 func (c Claim) fits(r *ipam.Request, fits func(ipam.Range, netip.Addr) bool) bool {
-	return fits == nil || slices.ContainsFunc(c.addresses(), func(addr netip.Addr) bool {
+	return fits == nil || slices.ContainsFunc(c.Addresses(), func(addr netip.Addr) bool {
 		return slices.ContainsFunc(r.Ranges, func(from ipam.Range) bool { return !from.Outside && fits(from, addr) })
 	})
-}
-
-func fitsRange(from ipam.Range, addr netip.Addr) bool {
-	if from.Requested.IsValid() {
-		return addr == from.Requested
-	}
-	return from.Contains(addr)
 }

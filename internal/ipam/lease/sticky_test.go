@@ -45,7 +45,7 @@ func TestStickyAddressesFollowTheirNetworks(t *testing.T) {
 		w.run(time.Minute)
 	}
 	w.leasesAfter(0, 3)
-	if c := w.mem.claims["ns/web-0.net1"]; len(w.mem.claims) != 3 || c.addresses()[0] != first["data"] {
+	if c := w.mem.claims["ns/web-0.net1"]; len(w.mem.claims) != 3 || c.Addresses()[0] != first["data"] {
 		t.Errorf("claims %s; want three, and web-0.net1 with %s", slices.Sorted(maps.Keys(w.mem.claims)), first["data"])
 	}
 }
@@ -78,8 +78,8 @@ func TestLostLeaseOfMovedClaimIsRecreatedWithIt(t *testing.T) {
 	w := newScene(t)
 	w.del(w.add(w.a, w.replica("web-0"), stickyNetworks("data")...))
 	s := w.add(w.a, w.replica("web-0"), stickyNetworks("plain,data")...)
-	clear(w.mem.leases)
-	w.leasesAfter(2*listInterval, 2)
+	w.deleteLeases()
+	w.leasesAfter(time.Second, 2)
 	if claim := w.lease(s.addrs[1]).Spec.Claim; claim == nil || claim.Name != "web-0.net1" {
 		t.Errorf("the lease has the claim %v, want web-0.net1", claim)
 	}
@@ -100,5 +100,54 @@ func TestOrphanedClaimGetsNewOwner(t *testing.T) {
 	}
 	if owners := w.mem.claims["ns/web-0.net1"].OwnerReferences; len(owners) != 1 || owners[0].UID != "recreated" {
 		t.Errorf("owners %v, want the recreated StatefulSet", owners)
+	}
+}
+
+func TestStickyAddressFollowsTheConfiguration(t *testing.T) {
+	for kind, start := range map[string]func(scene, ipam.Request) (Reference, ipam.Request){
+		"StatefulSet": func(w scene, r ipam.Request) (Reference, ipam.Request) { return w.replica("web-0"), r },
+		"VM":          func(w scene, r ipam.Request) (Reference, ipam.Request) { return w.vmPod("vm/" + w.id()), guest(r, lan) },
+	} {
+		w := newScene(t)
+		for _, step := range []struct {
+			usable, want string
+			events       int
+		}{
+			{"10.1.0.1-10.1.0.9/24", "10.1.0.1", 0},
+			{"10.1.0.1-10.1.0.5/24", "10.1.0.1", 0},
+			{"10.1.0.2-10.1.0.9/24", "10.1.0.2", 1},
+			{"10.1.0.1-10.1.0.9/24", "10.1.0.2", 1}, // the old address is not yet released, but does not return
+			{"10.9.0.1-10.9.0.9/24", "10.9.0.1", 2},
+		} {
+			pod, r := start(w, sticky(lowest(request(step.usable))))
+			w.stop(w.gets(step.want, w.a, pod, r))
+			if len(w.replaced) != step.events || len(w.mem.claims) != 1 {
+				t.Errorf("%s in %s: %d claims and the events %q, want 1 and %d", kind, step.usable, len(w.mem.claims), w.replaced, step.events)
+			}
+		}
+	}
+}
+
+func TestOwnClaimDoesNotBlockItsPod(t *testing.T) {
+	for name, next := range map[string]ipam.Request{
+		"no longer sticky":           one,
+		"requested address excluded": sticky(outside(request("10.0.0.2-10.0.0.9/24"), onlyAddr)),
+	} {
+		w := newScene(t)
+		w.stop(w.add(w.a, w.replica("web-0"), sticky(asking(one, onlyAddr))))
+		clear(w.delivered)
+		w.addWants(ErrFull, w.b, w.replica("web-1"), one)
+		if got := w.add(w.b, w.replica("web-0"), next).addrs; !slices.Contains(got, onlyAddr) || len(w.replaced) > 0 {
+			t.Errorf("%s: got %s and the events %q, want %s and none", name, got, w.replaced, onlyAddr)
+		}
+	}
+}
+
+func TestPodOfAnyControllerUsesTheClaimWithItsName(t *testing.T) {
+	w := newScene(t)
+	w.newClaim("job-0.net1")
+	s := w.add(w.a, w.newPod("job-0", metav1.OwnerReference{Kind: "Job"}), sticky(sparse))
+	if got := w.mem.claims["ns/job-0.net1"].Addresses(); !slices.Equal(got, s.addrs) {
+		t.Errorf("the claim has %s, want %s", got, s.addrs)
 	}
 }

@@ -104,14 +104,19 @@ func (c Claim) reference() *Reference {
 	return &Reference{Namespace: c.Namespace, Name: c.Name, UID: string(c.UID)}
 }
 
-// addresses parses status.ips. An invalid entry gives the zero Addr.
-func (c Claim) addresses() []netip.Addr {
+// Addresses parses status.ips. An invalid entry gives the zero Addr.
+func (c Claim) Addresses() []netip.Addr {
 	addrs := make([]netip.Addr, len(c.Status.IPs))
 	for i, ip := range c.Status.IPs {
-		text, _, _ := strings.Cut(ip, "/")
-		addrs[i], _ = netip.ParseAddr(text)
+		addrs[i] = parseIP(ip)
 	}
 	return addrs
+}
+
+func parseIP(entry string) netip.Addr {
+	text, _, _ := strings.Cut(entry, "/")
+	addr, _ := netip.ParseAddr(text)
+	return addr
 }
 
 // findPod returns the pod that ref names, or the zero Pod if it was deleted or replaced.
@@ -143,7 +148,7 @@ func claimed(ctx context.Context, c Cluster, l *Lease) (bool, error) {
 	if errors.Is(err, ErrMissing) {
 		return false, nil
 	}
-	return slices.Contains(claim.addresses(), addressOf(l.Name)), err
+	return slices.Contains(claim.Addresses(), addressOf(l.Name)), err
 }
 
 // outdated reports whether a write was refused because another write came first.

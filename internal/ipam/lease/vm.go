@@ -26,8 +26,8 @@ type guestAddress struct {
 	holder Holder
 }
 
-// findGuestAddresses gives each assignment the lease that it must join, if any. A guest keeps its addresses
-// when it migrates, whatever a claim says.
+// findGuestAddresses gives each assignment of a migration's target the lease of the guest's address, if any.
+// A running guest cannot change its address, so that lease overrides the claim and the range's limits.
 func (a *Allocator) findGuestAddresses(ctx context.Context, pod Reference, assignments []*assignment) error {
 	if !slices.ContainsFunc(assignments, func(s *assignment) bool { return s.request.VM }) {
 		return nil
@@ -48,8 +48,9 @@ func (a *Allocator) findGuestAddresses(ctx context.Context, pod Reference, assig
 	return nil
 }
 
-// suits reports whether the address is the one for a range of r. renamed allows for the migration in
-// which KubeVirt replaces the interface names netN with hashes.
+// suits reports whether the guest's address is the one that request r must get from the range from. With
+// renamed, it matches the interface netN of an old launcher to the hashed name that KubeVirt gives it in
+// the migration's target.
 func (g guestAddress) suits(r *ipam.Request, from ipam.Range, renamed bool) bool {
 	addr, sameNetwork := addressOf(g.lease.Name), g.lease.Spec.Network == r.Network
 	if !r.VM || from.Outside || !from.InSubnet(addr) || from.Requested.IsValid() && from.Requested != addr {
@@ -91,7 +92,7 @@ func (a *Allocator) heldByVMI(ctx context.Context, pod Reference) (held []guestA
 	return held, nil
 }
 
-// joinGuest makes the assignments holders of the guest's addresses, and returns those.
+// joinGuest makes the assignments holders of the guest's addresses, and returns the addresses.
 func (a *Allocator) joinGuest(ctx context.Context, assignments []*assignment) (joined []netip.Addr, _ error) {
 	for _, s := range assignments {
 		l := s.guest
@@ -111,40 +112,17 @@ func (a *Allocator) joinGuest(ctx context.Context, assignments []*assignment) (j
 	return joined, nil
 }
 
-// upgradeVMs updates the leases of VMs that started under Weft 0.2.0 or older, or before their network
-// was sticky. It labels them as shared, and gives the sticky ones to a claim.
-func (a *Allocator) upgradeVMs(ctx context.Context, uses []Use) (first error) {
-	for _, u := range uses {
-		if !u.Request.VM || u.Unleased {
+// shareVMs labels the leases of VMs that started under Weft 0.2.0, so that a migration's target can join them.
+func (a *Allocator) shareVMs(ctx context.Context, uses []Use) error {
+	for _, h := range a.holds(func(h *hold) bool { return h.lease.Spec.Claim == nil && !shared(h.lease) && !h.lost }) {
+		if !slices.ContainsFunc(uses, func(u Use) bool { return u.Request.VM && slices.Contains(u.Request.Tokens, h.holder.Token) }) {
 			continue
 		}
-		holds := a.holds(func(h *hold) bool {
-			return h.lease.Spec.Claim == nil && slices.Contains(u.Request.Tokens, h.holder.Token)
-		})
-		if len(holds) > 0 && a.live(u) {
-			first = cmp.Or(first, a.upgradeVM(ctx, u, holds))
-		}
-	}
-	return first
-}
-
-func (a *Allocator) upgradeVM(ctx context.Context, u Use, holds []*hold) error {
-	claim, first := a.claimRunning(ctx, u, holds) // migration must work even if this fails
-	for _, h := range holds {
 		l := withHolders(h.lease, h.lease.Spec.Holders)
 		l.Labels[v1alpha1.SharedLabel] = ""
-		if slices.Contains(claim.addresses(), h.addr) {
-			l.Spec.Claim = claim.reference()
-		} else if shared(h.lease) {
-			continue
+		if _, err := a.cfg.Store.Update(ctx, l); err != nil {
+			return fmt.Errorf("share the address of the VM in pod %s: %w", h.holder.Pod, err)
 		}
-		stored, err := a.cfg.Store.Update(ctx, l)
-		if first = cmp.Or(first, err); err == nil {
-			a.remember(stored, h.holder)
-		}
-	}
-	if first != nil {
-		return fmt.Errorf("keep the addresses of the VM in pod %s: %w", u.Pod, first)
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ package lease
 import (
 	"context"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -127,8 +128,8 @@ func TestStickyAddressesBelongToTheVM(t *testing.T) {
 	if owners := w.mem.claims["ns/vm."+lan].OwnerReferences; len(owners) != 1 || owners[0].Kind != vmKind || owners[0].UID != "vm" {
 		t.Errorf("got the owners %v, want the VM", owners)
 	}
-	clear(w.mem.leases)
-	w.leasesAfter(2*listInterval, 2)
+	w.deleteLeases()
+	w.leasesAfter(time.Second, 2)
 	if w.lease(first.addrs[0]).Spec.Claim == nil {
 		t.Error("want the lost lease recreated with its claim")
 	}
@@ -182,38 +183,33 @@ func TestClaimFromExtensionsFollowsItsInterface(t *testing.T) {
 			w.mem.put(Object("red", "ns/new", old.addrs[0], Holder{Node: w.a.name + "x"}), true)
 			r := guest(withClaim(next, "vm.lan"), lan)
 			moved := w.add(w.b, w.vmPod("vm/1"), r)
-			clear(w.delivered)
-			prune := func() []string {
-				leases, _ := w.mem.List(t.Context(), "")
-				claims, _ := w.mem.Claims(t.Context(), "")
-				networks := []Network{{Name: "ns/net", Type: ipam.Type, Ranges: sparse.Ranges}, {Name: r.Network, Type: ipam.Type, Space: r.Space, Ranges: r.Ranges}}
-				if err := NewCollector(w.mem, 0, nil).Prune(t.Context(), leases, claims, networks); err != nil {
-					t.Fatal(err)
-				}
-				return w.mem.claims["ns/vm.lan"].Status.IPs
-			}
-			if ips := prune(); len(ips) != 2 {
-				t.Errorf("during the migration, the claim has %s; want both addresses", ips)
+			if got := w.mem.claims["ns/vm.lan"].Addresses(); !slices.Equal(got, []netip.Addr{moved.addrs[0], old.addrs[0]}) {
+				t.Errorf("the claim has %s, want the new address and then the old", got)
 			}
 			w.stop(old)
-			if ips, want := prune(), moved.addrs[0].String()+"/16"; len(ips) != 1 || ips[0] != want {
-				t.Errorf("the claim has %s, want %s", ips, want)
-			}
 			w.stop(moved)
-			prune()
 			w.same(moved, w.add(w.a, w.vmPod("vm/2"), r))
 		})
 	}
 }
 
-func TestClaimErrorNamesFinalizer(t *testing.T) {
-	w := newScene(t)
-	w.extensionsClaim("vm.lan")
-	w.stop(w.add(w.a, w.vmPod("vm/1"), guest(withClaim(moved, "vm.lan"), lan)))
-	err := w.addWants(ErrClaim, w.a, w.vmPod("vm/2"), guest(withClaim(asking(single, single.Ranges[0].Usable[0].First), "vm.lan"), lan)).err
-	if want := "kubevirt.io/persistent-ipam"; !strings.Contains(err.Error(), want) {
-		t.Errorf("got %q, want it to name %s", err, want)
+func TestNewInterfaceLeavesTheClaimThatTheGuestUses(t *testing.T) {
+	w, r := newScene(t), sticky(sparse)
+	first := w.add(w.a, w.vmPod("vm/1"), guest(r, lan))
+	w.stop(first)
+	source := w.same(first, w.add(w.a, w.vmPod("vm/2"), guest(r, wan))) // inherits the claim of lan
+	if got := w.add(w.b, w.vmPod("vm/2"), guest(r, wan), guest(r, lan)).addrs; got[0] != source.addrs[0] || len(w.mem.claims) != 2 {
+		t.Errorf("got %s and %d claims, want %s first and 2", got, len(w.mem.claims), source.addrs)
 	}
+}
+
+func TestMigrationKeepsExcludedStickyAddress(t *testing.T) {
+	w, smaller := newScene(t), guest(sticky(request("10.0.0.2-10.0.0.2/24")), lan)
+	source := w.add(w.a, w.vmPod("vm/1"), guest(sticky(one), lan))
+	target := w.same(source, w.add(w.b, w.vmPod("vm/1"), smaller))
+	w.stop(source)
+	w.stop(target)
+	w.gets("10.0.0.2", w.a, w.vmPod("vm/2"), smaller)
 }
 
 func TestVMThatRunsDuringUpgrade(t *testing.T) {
@@ -230,11 +226,6 @@ func TestVMThatRunsDuringUpgrade(t *testing.T) {
 		target := w.same(source, w.add(w.b, w.vmPod("vm/1"), r))
 		w.stop(source)
 		w.stop(target)
-		if r.Sticky {
-			w.leasesAfter(0, 2)
-			w.same(source, w.add(w.a, w.vmPod("vm/2"), r))
-		} else {
-			w.leasesAfter(0, 0)
-		}
+		w.leasesAfter(0, 0)
 	}
 }

@@ -45,6 +45,7 @@ func (a *Allocator) jitter(limit time.Duration) time.Duration {
 }
 
 // put writes a lease that has the assignment's holder, and fills the assignment if the write was applied.
+// Observe learns of one that is applied later.
 func (a *Allocator) put(ctx context.Context, s *assignment, l *Lease, write func(context.Context, *Lease) (*Lease, error)) error {
 	if !s.running {
 		if err := a.checkOtherSpaces(ctx, s, addressOf(l.Name)); err != nil {
@@ -59,12 +60,9 @@ func (a *Allocator) put(ctx context.Context, s *assignment, l *Lease, write func
 		stored, err = write(ctx, l)
 		return err
 	})
-	if unanswered {
-		a.expectLateWrite()
-	}
 	switch {
 	case err == nil:
-		s.hold = a.remember(stored, s.holder)
+		a.adopt(s, stored)
 	case unanswered && outdated(err): // possibly by an earlier attempt
 		stored, getErr := a.cfg.Store.Get(ctx, l.Name)
 		if getErr == nil && a.adopt(s, stored) {
@@ -76,9 +74,12 @@ func (a *Allocator) put(ctx context.Context, s *assignment, l *Lease, write func
 
 // adopt fills the assignment if l has its token.
 func (a *Allocator) adopt(s *assignment, l *Lease) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	for _, h := range l.Spec.Holders {
 		if h.Node == s.holder.Node && h.Token == s.holder.Token {
-			s.hold = a.remember(l, h)
+			s.hold, _ = a.remember(l, h)
+			s.hold.picked = s.hold.picked || s.picking
 			return true
 		}
 	}
@@ -111,15 +112,12 @@ func (a *Allocator) join(ctx context.Context, s *assignment, addr netip.Addr) (e
 func (a *Allocator) tryJoin(ctx context.Context, s *assignment, addr netip.Addr) error {
 	l, err := a.cfg.Store.Get(ctx, Name(s.request.Space, addr))
 	switch {
-	case errors.Is(err, ErrMissing) && s.claim != nil && !s.allows(addr):
-		if err := a.checkKept(ctx, s, addr); err != nil {
-			return err
-		}
-		return a.create(ctx, s, addr)
 	case errors.Is(err, ErrMissing):
 		return a.create(ctx, s, addr)
 	case err != nil || a.adopt(s, l):
 		return err
+	case s.running && (l.Annotations[declinedToken] == s.holder.Token || slices.ContainsFunc(l.Spec.Holders, func(h Holder) bool { return h.Token == s.holder.Token })):
+		return errSettled
 	}
 	others, err := a.admit(ctx, s, l)
 	if err != nil {
@@ -130,6 +128,15 @@ func (a *Allocator) tryJoin(ctx context.Context, s *assignment, addr netip.Addr)
 	}
 	return a.put(ctx, s, withHolders(l, append(others, s.holder)), a.cfg.Store.Update)
 }
+
+// inUseError is an ErrInUse with the lease that caused it.
+type inUseError struct {
+	error
+
+	lease *Lease
+}
+
+func (e inUseError) Unwrap() error { return e.error }
 
 // inUse names the user of a lease. The message goes to a pod's events, so it names no object in another
 // namespace.
@@ -148,11 +155,15 @@ func inUse(s *assignment, l *Lease, holders []Holder) error {
 	} else if mac := l.Annotations[foreignMAC]; mac != "" {
 		user = "the host with MAC " + mac
 	}
-	return cause.Detail{Address: l.Spec.Address}.Mark(fmt.Errorf(`%w: %s is leased to %s (AddressLease %s); "weft get addresses -A" shows why`, ErrInUse, l.Spec.Address, user, l.Name))
+	err := fmt.Errorf(`%w: %s is leased to %s (AddressLease %s); "weft get addresses -A" shows why`, ErrInUse, l.Spec.Address, user, l.Name)
+	return inUseError{cause.Detail{Address: l.Spec.Address}.Mark(err), l}
 }
 
 // drop removes a holder from its lease, and deletes the lease if nothing else keeps it.
 func (a *Allocator) drop(ctx context.Context, h *hold) error {
+	a.mu.Lock()
+	h.dropping = true
+	a.mu.Unlock()
 	l := h.lease
 	for round := 1; ; round++ {
 		err := a.tryDrop(ctx, l, h.holder)

@@ -57,9 +57,8 @@ type Cluster struct {
 	events   *events.Recorder
 	synced   chan struct{}
 
-	onPod       []func(Ref)
-	onNAD       []func(namespace, name string, nad *NAD)
-	onReconnect []func()
+	onPod []func(Ref)
+	onNAD []func(namespace, name string, nad *NAD)
 }
 
 // New returns a Cluster without contacting the server.
@@ -79,7 +78,7 @@ func New(cfg Config, log *slog.Logger) (*Cluster, error) {
 	c.pods = watch.New(c.api, watch.Config[*corev1.Pod, Pod]{
 		What: "pods of this node", Kind: corev1.SchemeGroupVersion.WithKind("Pod"), Resource: "pods",
 		Object: &corev1.Pod{}, List: &corev1.PodList{}, Fields: fields.OneTermEqualSelector("spec.nodeName", cfg.NodeName).String(),
-		Trim: trimPod, Changed: c.podChanged, Recovered: c.reconnected,
+		Trim: trimPod, Changed: c.podChanged,
 	}, log)
 	nads := trimmer{cfg.Outline}.config()
 	nads.Changed = c.nadChanged
@@ -164,16 +163,6 @@ func (c *Cluster) NotifyNADs(f func(namespace, name string, nad *NAD)) { c.onNAD
 func (c *Cluster) nadChanged(name types.NamespacedName, _, now *NAD) {
 	for _, notify := range c.onNAD {
 		notify(name.Namespace, name.Name, now)
-	}
-}
-
-// NotifyReconnect registers f to be called when the pod watch recovers from an error. Call it before
-// Run. f must not block or call the Cluster.
-func (c *Cluster) NotifyReconnect(f func()) { c.onReconnect = append(c.onReconnect, f) }
-
-func (c *Cluster) reconnected() {
-	for _, notify := range c.onReconnect {
-		notify()
 	}
 }
 

@@ -282,12 +282,12 @@ func write(w http.ResponseWriter, code int, o any) {
 	_ = json.NewEncoder(w).Encode(o)
 }
 
-// labelled matches a label selector of the form a=b,c=d.
+// labelled matches a label selector of the form a=b,c=d. A key alone must exist.
 func labelled(o map[string]any, selector string) bool {
 	meta, _ := o["metadata"].(map[string]any)
 	labels, _ := meta["labels"].(map[string]any)
 	for pair := range strings.SplitSeq(selector, ",") {
-		if key, want, ok := strings.Cut(pair, "="); ok && labels[key] != want {
+		if key, want, ok := strings.Cut(pair, "="); ok && labels[key] != want || key != "" && labels[key] == nil {
 			return false
 		}
 	}

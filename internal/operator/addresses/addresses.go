@@ -4,14 +4,17 @@
 // Package addresses runs the operator's part of IPAM: a lease.Collector, the upkeep of IPAMClaims, and
 // the pool metrics.
 //
-// The leader checks the cached leases and Nodes periodically. A check costs one list of NADs and one of
-// IPAMClaims, and a second list of IPAMClaims if a lease has no holder. No allocation waits for it.
+// The leader checks the cached leases, Nodes and NADs periodically. A check costs one list of IPAMClaims,
+// whose CRD is optional. No allocation waits for it.
 package addresses
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
+	"net/http"
+	"slices"
 	"time"
 
 	"github.com/weftnet/weft/internal/ipam/lease"
@@ -21,7 +24,11 @@ import (
 	"github.com/weftnet/weft/internal/wake"
 )
 
-const sweepTimeout = 2 * time.Minute
+const (
+	sweepTimeout = 2 * time.Minute
+	// firstListTime is how long the first check waits for the NADs.
+	firstListTime = 5 * time.Second
+)
 
 // Config configures a Controller.
 type Config struct {
@@ -42,12 +49,20 @@ type Controller struct {
 	store  *lease.API
 	nodes  cache.Store[cache.Node]
 	leases cache.Store[lease.Lease]
+	// The NADs have their own subscription, because dead nodes must be swept without their CRD too.
+	networks *cache.Subscription
+	nads     cache.Store[cache.NAD]
+	pruner   pruner
 }
 
 // New returns a Controller.
 func New(cfg Config) *Controller {
 	s := cfg.Cache.Subscribe("nodes and address leases; check the AddressLease CRD and the ClusterRole weft-operator-ipam")
-	return &Controller{Subscription: s, cfg: cfg, store: cfg.Store, nodes: cfg.Cache.Nodes.Watch(s, nil), leases: cfg.Cache.Leases.Watch(s, nil)}
+	networks := cfg.Cache.Subscribe("NetworkAttachmentDefinitions; check their CRD and the ClusterRole weft-operator-ipam")
+	return &Controller{
+		Subscription: s, cfg: cfg, store: cfg.Store, nodes: cfg.Cache.Nodes.Watch(s, nil), leases: cfg.Cache.Leases.Watch(s, nil),
+		networks: networks, nads: cfg.Cache.NADs.Watch(networks, nil), pruner: pruner{store: cfg.Store, pods: cfg.Store.Client(), log: cfg.Log},
+	}
 }
 
 // Start runs the controller until ctx ends.
@@ -56,6 +71,9 @@ func (c *Controller) Start(ctx context.Context) error {
 		c.cfg.Metrics.Reclaimed(string(cause))
 		c.cfg.Log.InfoContext(ctx, "reclaimed an address", "address", l.Spec.Address, "network", l.Spec.Network, "reason", cause)
 	})
+	first, cancel := context.WithTimeout(ctx, firstListTime)
+	c.networks.Wait(first)
+	cancel()
 	for ok := c.Wait(ctx); ok; ok = wake.Pause(ctx, c.cfg.Interval) {
 		if err := c.sweep(ctx, collector); err != nil && ctx.Err() == nil {
 			c.cfg.Log.WarnContext(ctx, "cannot check all address leases; retrying", "error", err)
@@ -68,26 +86,47 @@ func (c *Controller) sweep(ctx context.Context, collector *lease.Collector) erro
 	ctx, cancel := context.WithTimeout(ctx, sweepTimeout)
 	defer cancel()
 	leases := c.leases.All()
-	swept := collector.Sweep(ctx, leases, cachedNodes{lease.Snapshot(c.store.Client().List), c.nodes})
-	nads, err := c.store.Client().List(ctx, rest.NADs(), "")
+	claims, errClaims := c.store.Claims(ctx, "")
+	err := c.networks.SyncError()
 	if err == nil {
+		nads := c.nads.All()
+		slices.SortFunc(nads, func(x, y *cache.NAD) int {
+			return cmp.Or(cmp.Compare(x.Namespace, y.Namespace), cmp.Compare(x.Name, y.Name))
+		})
 		c.cfg.Metrics.SetPools(pools(nads, leases))
-		err = c.maintainClaims(ctx, collector, leases, nads)
+		err = c.maintainClaims(ctx, collector, leases, claims, nads)
 	}
-	return errors.Join(swept, err)
+	known := cached{c.store, c.nodes, map[string]lease.Claim{}, errClaims}
+	for _, claim := range claims { // as maintainClaims has left them, so that pruned addresses are freed at once
+		known.claims[claim.Namespace+"/"+claim.Name] = claim
+	}
+	if rest.Code(errClaims) == http.StatusNotFound { // the CRD is optional
+		errClaims = nil
+	}
+	return errors.Join(errClaims, err, collector.Sweep(ctx, leases, known))
 }
 
-// cachedNodes is a lease.Cluster that reads Nodes from the cache.
-type cachedNodes struct {
+// cached is a lease.Cluster that needs no request for a Node or a claim.
+type cached struct {
 	lease.Cluster
 
-	nodes cache.Store[cache.Node]
+	nodes     cache.Store[cache.Node]
+	claims    map[string]lease.Claim // by namespace/name
+	errClaims error                  // of their list
 }
 
 // Node implements lease.Cluster, without Node.Ready.
-func (c cachedNodes) Node(_ context.Context, name string) (lease.Node, error) {
+func (c cached) Node(_ context.Context, name string) (lease.Node, error) {
 	if n := c.nodes.Get(name); n != nil {
 		return lease.Node{OutOfService: n.OutOfService}, nil
 	}
 	return lease.Node{}, lease.ErrMissing
+}
+
+// Claim implements lease.Cluster.
+func (c cached) Claim(_ context.Context, namespace, name string) (lease.Claim, error) {
+	if claim, ok := c.claims[namespace+"/"+name]; ok {
+		return claim, nil
+	}
+	return lease.Claim{}, cmp.Or(c.errClaims, lease.ErrMissing)
 }

@@ -7,31 +7,27 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"net/http"
 
 	"github.com/weftnet/weft/internal/ipam/lease"
 	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/operator/cache"
 )
 
 // maintainClaims repairs what a restore from backup or an orphaning delete takes from IPAMClaims: the
-// leases of their addresses, and their owners. It also removes the addresses that a VM has left behind.
-func (c *Controller) maintainClaims(ctx context.Context, collector *lease.Collector, leases []*lease.Lease, nads []rest.Object) error {
-	claims, err := c.store.Claims(ctx, "")
-	if rest.Code(err) == http.StatusNotFound { // the CRD is optional
-		return nil
-	}
+// leases of their addresses, and their owners. It also prunes them, in the API server and in claims.
+func (c *Controller) maintainClaims(ctx context.Context, collector *lease.Collector, leases []*lease.Lease, claims []lease.Claim, nads []*cache.NAD) error {
 	if len(claims) == 0 {
-		return err
+		return nil
 	}
 	networks := make([]lease.Network, len(nads))
 	for i, nad := range nads {
-		networks[i] = lease.ParseNetwork(nad.Meta.Namespace+"/"+nad.Meta.Name, specConfig(nad))
+		networks[i] = lease.ParseNetwork(nad.Namespace+"/"+nad.Name, nad.Config)
 	}
 	created, err := collector.Reserve(ctx, leases, claims, networks)
 	for _, l := range created {
 		c.cfg.Log.InfoContext(ctx, "created the missing lease of an IPAMClaim's address", "address", l.Spec.Address, "network", l.Spec.Network, "claim", l.Spec.Claim.String())
 	}
-	err = cmp.Or(err, collector.Prune(ctx, leases, claims, networks))
+	err = cmp.Or(err, c.pruner.prune(ctx, leases, claims, networks))
 	pods := map[string]lease.Reference{} // by claim
 	for _, l := range leases {
 		if l.Spec.Claim != nil && len(l.Spec.Holders) > 0 {

@@ -8,16 +8,15 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/ipam/lease"
-	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/operator/cache"
 	"github.com/weftnet/weft/internal/operator/metrics"
 )
 
 // pools returns the usage of each range in the NADs. It skips invalid NADs, which lint and pod events
 // report, and whereabouts ranges without leases, which Weft may not be serving.
-func pools(nads []rest.Object, leases []*lease.Lease) []metrics.Pool {
+func pools(nads []*cache.NAD, leases []*lease.Lease) []metrics.Pool {
 	leased := map[string][]netip.Addr{}
 	for _, l := range leases {
 		if addr, err := netip.ParseAddr(l.Spec.Address); err == nil {
@@ -33,7 +32,7 @@ func pools(nads []rest.Object, leases []*lease.Lease) []metrics.Pool {
 		for _, c := range configs(nad) {
 			for _, r := range c.Ranges {
 				p := metrics.Pool{
-					Network: nad.Meta.Namespace + "/" + nad.Meta.Name, Space: c.Space, Range: r.Subnet.String(),
+					Network: nad.Namespace + "/" + nad.Name, Space: c.Space, Range: r.Subnet.String(),
 					Size: r.Size(), Used: count(leased[c.Space], r),
 				}
 				if seen[r.Subnet]++; seen[r.Subnet] > 1 { // labels must be unique
@@ -48,13 +47,8 @@ func pools(nads []rest.Object, leases []*lease.Lease) []metrics.Pool {
 	return all
 }
 
-func specConfig(nad rest.Object) string {
-	config, _ := facts.NADConfig(nad.Raw) // a malformed NAD has no ranges
-	return config
-}
-
-func configs(nad rest.Object) []*ipam.Config {
-	all, err := ipam.ParseNetwork([]byte(specConfig(nad)), nil)
+func configs(nad *cache.NAD) []*ipam.Config {
+	all, err := ipam.ParseNetwork([]byte(nad.Config), nil)
 	if err != nil {
 		return nil
 	}

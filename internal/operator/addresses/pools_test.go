@@ -4,27 +4,27 @@
 package addresses
 
 import (
-	"fmt"
 	"net/netip"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/weftnet/weft/internal/ipam/lease"
-	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/operator/cache"
 	"github.com/weftnet/weft/internal/operator/metrics"
 )
 
 func TestPools(t *testing.T) {
-	nad := func(name, ipam string) rest.Object {
+	nad := func(name, ipam string) *cache.NAD {
 		config := `{"cniVersion":"1.0.0","name":"n","type":"macvlan","ipam":{` + ipam + `}}`
-		return rest.Object{Meta: rest.Meta{Namespace: "ns", Name: name}, Raw: fmt.Appendf(nil, `{"spec":{"config":%q}}`, config)}
+		return &cache.NAD{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: name}, Config: config}
 	}
 	leases := []*lease.Lease{lease.Object("blue", "", netip.MustParseAddr("10.0.0.2"))}
 	for _, addr := range []string{"10.0.0.6", "fd00::1", "10.0.0.3", "10.0.0.1"} {
 		leases = append(leases, lease.Object("", "", netip.MustParseAddr(addr)))
 	}
-	got := pools([]rest.Object{
+	got := pools([]*cache.NAD{
 		nad("dual", `"type":"weft-ipam","range":"10.0.0.0/29","exclude":["10.0.0.3/32"],"ipRanges":[{"range":"fd00::/120"}]`),
 		nad("split", `"type":"weft-ipam","ipRanges":[{"range":"10.0.0.1-10.0.0.3/24"},{"range":"10.0.0.8-10.0.0.9/24"}]`),
 		nad("taken-over", `"type":"whereabouts","range":"10.0.0.0/29","network_name":"blue"`),

@@ -84,10 +84,11 @@ func New(conn *rest.Config, f Features) (*Cache, error) {
 	if f.IPAM || f.Placement {
 		c.Nodes.object = &corev1.Node{} // for the taints and the capacity
 	}
-	if f.Services {
+	if f.Services || f.IPAM {
 		c.NADs.object = &unstructured.Unstructured{} // for spec.config
 		c.NADs.object.GetObjectKind().SetGroupVersionKind(NADKind)
-	} else {
+	}
+	if !f.Services {
 		// With this field selector the request goes to the namespace, for which a Role is enough.
 		selectors[c.Pods.object] = ctrlcache.ByObject{Field: fields.OneTermEqualSelector("metadata.namespace", f.Namespace), Label: agentSelector}
 	}

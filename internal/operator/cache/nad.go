@@ -29,12 +29,17 @@ type NAD struct {
 	IPAM         string       // ipam.type, if only one plugin has IPAM and that has subnets
 	Static       []netip.Addr // ipam.addresses of that plugin, which have no lease
 	HidingPlugin string       // see validate.HidingPlugin
+	// Config is spec.config, only with Features.IPAM and if Weft may lease the network's addresses.
+	Config string
 }
 
 func (f Features) trimNAD(o metav1.Object, config string) *NAD {
 	annotations := o.GetAnnotations()
 	n := &NAD{ObjectMeta: identity(o), Rules: tenant.RulesOf(annotations), HidingPlugin: validate.HidingPlugin(config)}
 	n.readIPAM(config)
+	if f.IPAM && (strings.Contains(config, "weft-ipam") || strings.Contains(config, "whereabouts")) {
+		n.Config = config
+	}
 	if f.Placement {
 		delete(annotations, corev1.LastAppliedConfigAnnotation)
 		n.Annotations, n.CreationTimestamp = annotations, o.GetCreationTimestamp()

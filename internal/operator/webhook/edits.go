@@ -23,10 +23,15 @@ import (
 )
 
 const (
-	// podListTimeout is below the webhook's timeoutSeconds.
-	podListTimeout = 2 * time.Second
+	// listTimeout is below the webhook's timeoutSeconds.
+	listTimeout    = 2 * time.Second
 	maxPodWarnings = 5
 )
+
+type nadObject struct {
+	Metadata metav1.ObjectMeta
+	Spec     struct{ Config string }
+}
 
 // hazard is a way in which an edit of a NAD can duplicate the address of a running pod.
 type hazard struct {
@@ -34,7 +39,8 @@ type hazard struct {
 	affects     func(netip.Addr) bool
 }
 
-// hazardOf compares two versions of spec.config. Leases make a change of a range or of network_name safe.
+// hazardOf compares two versions of spec.config. Leases make a change of a range safe, and separated
+// checks one of network_name.
 func hazardOf(before, now string) (hazard, bool) {
 	was, is := leasedConfig(before), leasedConfig(now)
 	switch {
@@ -87,35 +93,70 @@ func fixedAddresses(c *ipam.Config) (all []netip.Addr) {
 // editWarnings names the running pods whose addresses an update of a NAD puts at risk. It lists the
 // cluster's pods only for such an update.
 func editWarnings(ctx context.Context, api *rest.Client, req *admissionv1.AdmissionRequest) []string {
-	var now, before struct {
-		Metadata metav1.ObjectMeta
-		Spec     struct{ Config string }
-	}
+	var now, before nadObject
 	if req.Kind.Kind != rest.NADs().Kind || req.Operation != admissionv1.Update ||
 		json.Unmarshal(req.Object.Raw, &now) != nil || json.Unmarshal(req.OldObject.Raw, &before) != nil ||
 		rule.Ignored(now.Metadata.Annotations[rule.IgnoreAnnotation], rule.UnsafeIPAMEdit) {
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	name := req.Namespace + "/" + req.Name
+	warnings := separated(ctx, api, name, before.Spec.Config, plan.NewNAD(now.Spec.Config, now.Metadata.Annotations))
 	h, ok := hazardOf(before.Spec.Config, now.Spec.Config)
 	if !ok {
-		return nil
+		return warnings
 	}
-	pods, err := affectedPods(ctx, api, req.Namespace+"/"+req.Name, h.affects)
+	pods, err := affectedPods(ctx, api, name, h.affects)
 	if len(pods) == 0 && err == nil {
-		return nil
+		return warnings
 	}
-	warnings := append([]string{message(rule.UnsafeIPAMEdit.At("", "spec.config "+h.field, h.text))}, podLines(pods)...)
+	warnings = slices.Concat(warnings, []string{message(rule.UnsafeIPAMEdit.At("", "spec.config "+h.field, h.text))}, podLines(pods))
 	if err != nil {
 		warnings = append(warnings, message(rule.UnsafeIPAMEdit.At("", "", "cannot tell whether any further pod is affected: "+err.Error())))
 	}
 	return warnings
 }
 
+// separated warns if an edit of network_name takes a NAD out of the space of another NAD that has
+// overlapping ranges on the same segment. It lists the NADs only for an edit of that key.
+func separated(ctx context.Context, api *rest.Client, name, before string, now plan.NAD) []string {
+	was, is := leasedConfig(before), leasedConfig(now.Config)
+	if was == nil || is == nil || was.Space == is.Space {
+		return nil
+	}
+	var others []string
+	segment := now.Segment()
+	_, err := rest.Each(ctx, api, rest.Query{Resource: rest.NADs()}, func(o nadObject) {
+		other, c := o.Metadata.Namespace+"/"+o.Metadata.Name, leasedConfig(o.Spec.Config)
+		if other != name && c != nil && c.Space == was.Space && overlap(c, is) && plan.NewNAD(o.Spec.Config, o.Metadata.Annotations).Segment() == segment {
+			others = append(others, other)
+		}
+	})
+	var text string
+	switch {
+	case len(others) > 0:
+		if len(others) > 1 {
+			others[0] += fmt.Sprintf(" and %d more", len(others)-1)
+		}
+		text = "the edit separates this NAD from " + others[0] + ", with overlapping ranges on the same link; on one segment, give all the same network_name"
+	case err != nil:
+		text = "cannot tell whether the edit separates this NAD from another on its segment: " + err.Error()
+	default:
+		return nil
+	}
+	return []string{message(rule.UnsafeIPAMEdit.At("", "spec.config ipam.network_name", text))}
+}
+
+func overlap(a, b *ipam.Config) bool {
+	return slices.ContainsFunc(a.Ranges, func(x ipam.Range) bool {
+		return slices.ContainsFunc(b.Ranges, func(y ipam.Range) bool { return len(ipam.Set(x.Usable).Intersect(y.Usable)) > 0 })
+	})
+}
+
 // affectedPods returns the pods that report an affected address on the network. With an error, it
 // returns those found so far.
 func affectedPods(ctx context.Context, api *rest.Client, network string, affects func(netip.Addr) bool) (pods []string, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, podListTimeout)
-	defer cancel()
 	running := rest.Query{Resource: rest.Pods(), Fields: "status.phase!=Succeeded,status.phase!=Failed", MetadataOnly: true}
 	_, err := rest.Each(ctx, api, running, func(pod struct{ Metadata rest.Meta }) {
 		if m := pod.Metadata; slices.ContainsFunc(reportedAddresses(m.Annotations[plan.StatusAnnotation], network), affects) {

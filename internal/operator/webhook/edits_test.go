@@ -50,7 +50,7 @@ func podsWithAddresses(t *testing.T, pods ...string) (*kubetest.Server, *rest.Cl
 func nadEdit(before, now, ignore string) *admissionv1.AdmissionRequest {
 	nad := func(keys string) runtime.RawExtension {
 		return runtime.RawExtension{Raw: fmt.Appendf(nil, `{"metadata":{"annotations":{"weftnet.github.io/ignore-rules":%q}},"spec":{"config":%q}}`,
-			ignore, `{"cniVersion":"1.0.0","name":"lan","type":"macvlan","ipam":{`+keys+`}}`)}
+			ignore, `{"cniVersion":"1.0.0","name":"lan","type":"macvlan","master":"eth1","ipam":{`+keys+`}}`)}
 	}
 	return &admissionv1.AdmissionRequest{
 		Kind: metav1.GroupVersionKind{Group: "k8s.cni.cncf.io", Kind: "NetworkAttachmentDefinition"}, Operation: admissionv1.Update,
@@ -78,6 +78,27 @@ func TestUnsafeEditNamesRunningPods(t *testing.T) {
 		if got := strings.Join(editWarnings(t.Context(), api, nadEdit(tt.before, tt.now, tt.ignore)), "\n"); !strings.HasSuffix(got, want) || want == "" && got != "" {
 			t.Errorf("%s: got %q, want it to end in %q", name, got, want)
 		}
+	}
+}
+
+func TestEditThatSeparatesNADsOfOneSegment(t *testing.T) {
+	server, api := podsWithAddresses(t)
+	const named = `,"network_name":"vlan10"`
+	for name, keys := range map[string]string{
+		"lan":        `"master":"eth1","ipam":{` + leasedKeys,
+		"twin":       `"master":"eth1","ipam":{` + leasedKeys,
+		"named":      `"master":"eth1","ipam":{` + leasedKeys + `,"network_name":"other"`,
+		"other-link": `"master":"eth2","ipam":{` + leasedKeys + named,
+		"disjoint":   `"master":"eth1","ipam":{"type":"weft-ipam","range":"10.9.0.0/24"` + named,
+	} {
+		server.Apply(fmt.Sprintf(`{kind: NetworkAttachmentDefinition, metadata: {name: %s}, spec: {config: '{"type":"macvlan",%s}}'}}`, name, keys))
+	}
+	got := editWarnings(t.Context(), api, nadEdit(leasedKeys, leasedKeys+named, ""))
+	if want := "separates this NAD from default/twin, with"; len(got) != 1 || !strings.Contains(got[0], want) || !strings.Contains(got[0], "same network_name") {
+		t.Errorf("got %q, want %q and the remedy", got, want)
+	}
+	if got := editWarnings(t.Context(), api, nadEdit(leasedKeys+named, leasedKeys, "")); got != nil {
+		t.Errorf("joining the other NAD gave %q, want no warning", got)
 	}
 }
 

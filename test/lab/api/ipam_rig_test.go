@@ -80,8 +80,8 @@ func (c leaseRequestCounter) RoundTrip(req *http.Request) (*http.Response, error
 	return c.next.RoundTrip(req)
 }
 
-// store connects as a node's agent.
-func (r *ipamRig) store(node string) *lease.API {
+// agentConfig connects as a node's agent.
+func (r *ipamRig) agentConfig(node string) *rest.Config {
 	r.t.Helper()
 	conn := lab.Cluster(r.t).Config()
 	conn.QPS, conn.Burst = 0.01, 1 // must have no effect
@@ -90,7 +90,12 @@ func (r *ipamRig) store(node string) *lease.API {
 		Extra:    map[string][]string{"authentication.kubernetes.io/node-name": {node}},
 	}
 	conn.Wrap(func(next http.RoundTripper) http.RoundTripper { return leaseRequestCounter{next, &r.requests} })
-	store, err := lease.Connect(conn)
+	return conn
+}
+
+func (r *ipamRig) store(node string) *lease.API {
+	r.t.Helper()
+	store, err := lease.Connect(r.agentConfig(node))
 	r.must(err)
 	return store
 }

@@ -10,15 +10,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 )
 
 // primary stands for the network of eth0.
@@ -26,10 +23,12 @@ const primary = "primary"
 
 // Network is what an administrator expects of a NAD.
 type Network struct {
-	Name      string
-	Subnets   []netip.Prefix // a pod has one address in each; IPv4 first
-	Leased    bool
-	Space     string   // of its leases
+	Name    string
+	Subnets []netip.Prefix // a pod has one address in each; IPv4 first
+	Leased  bool
+	Space   string // of its leases
+	// Allows reports whether a pod that starts now may get an address. nil allows any.
+	Allows    func(netip.Addr) bool
 	Sticky    bool     // a StatefulSet's pods keep their addresses
 	Published bool     // a Service of the same name selects all pods
 	BrokenOn  []string // nodes where a pod may lack the network, if an event says so
@@ -86,7 +85,7 @@ func (s Snapshot) attachments() (all []attachment, errs []error) {
 	for _, sandbox := range s.Sandboxes {
 		pod := s.podOf(sandbox)
 		for _, l := range sandbox.Links {
-			network, known := s.networkOf(l)
+			network, known := s.networkOf(pod, l)
 			switch {
 			case l.Unusable:
 				errs = append(errs, fmt.Errorf("%s on %s cannot use all of %s", l.Name, sandbox.Node, l.Addresses))
@@ -113,11 +112,15 @@ func (s Snapshot) podOf(sandbox Sandbox) *corev1.Pod {
 	return nil
 }
 
-func (s Snapshot) networkOf(l Link) (Network, bool) {
+// networkOf prefers a network that the pod requests, because two may have the same subnets. pod may be nil.
+func (s Snapshot) networkOf(pod *corev1.Pod, l Link) (found Network, ok bool) {
 	for _, n := range s.Networks {
-		if slices.EqualFunc(n.Subnets, l.Addresses, netip.Prefix.Contains) {
-			return n, true
+		if slices.EqualFunc(n.Subnets, l.Addresses, netip.Prefix.Contains) && (!ok || pod != nil && slices.Contains(Requested(pod), n.Name)) {
+			found, ok = n, true
 		}
+	}
+	if ok {
+		return found, true
 	}
 	return Network{Name: primary}, l.Name == "eth0"
 }
@@ -246,38 +249,4 @@ func compare(what string, got, want []string) error {
 		return fmt.Errorf("%s: got %q, want %q", what, got, want)
 	}
 	return nil
-}
-
-// History holds the leased addresses that must not change.
-type History map[user][]netip.Addr
-
-// user is a pod on a network. On a sticky network, the UID is that of the pod's StatefulSet.
-type user struct {
-	uid          types.UID
-	pod, network string
-}
-
-// Check records the snapshot's leased addresses. It returns an error if a pod's have changed without an
-// unplug, or if a StatefulSet's pod did not get its sticky ones back.
-func (h History) Check(s Snapshot) error {
-	for pod := range s.running {
-		maps.DeleteFunc(h, func(u user, _ []netip.Addr) bool {
-			return u.uid == pod.UID && !slices.Contains(Requested(pod), u.network)
-		})
-	}
-	all, _ := s.attachments()
-	var errs []error
-	for _, a := range all {
-		u := user{a.pod.UID, a.pod.Name, a.network.Name}
-		if owner := metav1.GetControllerOf(a.pod); a.network.Sticky && owner != nil && owner.Kind == "StatefulSet" {
-			u.uid = owner.UID
-		}
-		if old, ok := h[u]; ok && !slices.Equal(old, a.Addresses) {
-			errs = append(errs, fmt.Errorf("%s has %s on %s, want its earlier addresses %s", a, a.Addresses, a.network.Name, old))
-		}
-		if a.network.Leased {
-			h[u] = a.Addresses
-		}
-	}
-	return errors.Join(errs...)
 }

@@ -47,6 +47,7 @@ func healthy() audit.Snapshot {
 	s := audit.Snapshot{Networks: []audit.Network{{
 		Name: "data", Subnets: []netip.Prefix{netip.MustParsePrefix("10.70.0.0/24")}, Leased: true, Sticky: true, Published: true,
 	}}}
+	exclude(&s, 0)
 	for n := 1; n <= 2; n++ {
 		name := fmt.Sprint("db-", n)
 		eth0 := audit.Link{Name: "eth0", MAC: "a", Addresses: addresses("10.244.0.%d", n)}
@@ -94,6 +95,19 @@ func deletePod(s *audit.Snapshot) {
 	s.Pods, s.Sandboxes, s.Slices = s.Pods[:1], s.Sandboxes[:1], s.Slices[:1]
 }
 
+// exclude takes host n and those from 100 out of the range.
+func exclude(s *audit.Snapshot, n byte) {
+	s.Networks[0].Allows = func(a netip.Addr) bool { return a.As4()[3] != n && a.As4()[3] < 100 }
+}
+
+// succeed replaces db-2 with a pod that has host n.
+func succeed(s *audit.Snapshot, n int) {
+	now := addresses("10.70.0.%d", n)
+	s.Pods[1].UID, s.Sandboxes[1].Links[1].Addresses = "successor", now
+	s.Pods[1].Annotations[status] = strings.Replace(s.Pods[1].Annotations[status], "10.70.0.2", now[0].String(), 1)
+	s.Slices[1].Endpoints[0].Addresses[0], s.Leases[1].Spec.Address, s.Leases[1].Spec.Holders[0].Pod.UID = now[0].String(), now[0], "successor"
+}
+
 func TestEachCheckCanFail(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*audit.Snapshot)
@@ -128,6 +142,10 @@ func TestEachCheckCanFail(t *testing.T) {
 		"not sticky": {func(s *audit.Snapshot) {
 			s.Pods[1].UID, s.Sandboxes[1].Links[1].Addresses = "successor", addresses("10.70.0.%d", 9)
 		}, "want its earlier addresses [10.70.0.2]"},
+		"replaced":               {func(s *audit.Snapshot) { exclude(s, 2); succeed(s, 9) }, ""},
+		"excluded while it runs": {func(s *audit.Snapshot) { exclude(s, 2) }, ""},
+		"not allowed":            {func(s *audit.Snapshot) { exclude(s, 2); succeed(s, 200) }, "got 10.70.0.200, which data does not allow"},
+		"no longer sticky":       {func(s *audit.Snapshot) { s.Networks[0].Sticky = false; succeed(s, 9) }, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			history, s := audit.History{}, healthy()

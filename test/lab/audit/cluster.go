@@ -49,6 +49,7 @@ type Reference struct {
 // Claim is an IPAMClaim.
 type Claim struct {
 	Metadata Reference
+	Spec     struct{ Network string }
 	Status   struct{ IPs []netip.Prefix }
 }
 

@@ -31,6 +31,10 @@ var (
 // slowStep is how often a long wait logs its reason.
 const slowStep = 20 * time.Second
 
+// shortRun is the number of operations in CI. They leave out the address operations, which take many
+// operations each and would displace the disruptions.
+const shortRun = 20
+
 const chaosValues = "--set=ipam.enabled=true,upkeep.enabled=true,operator.replicas=1,agent.updateStrategy.rollingUpdate.maxUnavailable=3," +
 	"services.enabled=true,startupTaint.enabled=true,ipam.deletedNodeDelay=1s"
 
@@ -55,7 +59,7 @@ type chaos struct {
 func TestChaos(t *testing.T) {
 	c := &chaos{
 		rig: newRig(t), random: rand.New(rand.NewPCG(*chaosSeed, 0)), old: *chaosUpgrade,
-		decks: map[string][]chaosOperation{}, history: audit.History{},
+		decks: map[string][]chaosOperation{},
 	}
 	c.timeout = 2 * limit // after an outage, Kubernetes' own backoffs add up
 	c.install()
@@ -69,6 +73,8 @@ func TestChaos(t *testing.T) {
 		switch {
 		case c.old && c.applied >= upgradeAt:
 			c.upgrade()
+		case !c.old && c.applied >= shortRun && c.random.IntN(4) == 0:
+			c.draw("addresses", addressOperations()).apply(c)
 		case c.random.IntN(2) == 0:
 			c.change()
 		default:
@@ -204,7 +210,11 @@ func (c *chaos) audit() {
 	c.t.Helper()
 	var s audit.Snapshot
 	for _, n := range c.networks {
-		s.Networks = append(s.Networks, n.Network)
+		expected := n.Network
+		if !c.old { // the previous release keeps a sticky address that has left the range
+			expected.Allows = n.allows
+		}
+		s.Networks = append(s.Networks, expected)
 	}
 	c.await("the cluster to pass the audit", func(sandboxes []audit.Sandbox) (err error) {
 		if err := c.settled(); err != nil {

@@ -42,12 +42,20 @@ func (c *chaos) createMaster(n *lab.Node) {
 // chaosNetwork is a NAD. Its ranges are small and most use order lowest, so that addresses are reused.
 type chaosNetwork struct {
 	audit.Network
-	bridge bool
-	order  string
-	first  int // the lowest host number in the ranges
+	bridge  bool
+	order   string
+	first   int // the lowest host number in the ranges
+	exclude []netip.Addr
+	gateway netip.Addr
 }
 
-func (n *chaosNetwork) config() string {
+// allows reports whether a new pod may get an address. Later edits do not affect a method value.
+func (n chaosNetwork) allows(a netip.Addr) bool {
+	return slices.ContainsFunc(n.Subnets, func(p netip.Prefix) bool { return p.Contains(a) }) &&
+		int(a.As16()[15]) >= n.first && a != n.gateway && !slices.Contains(n.exclude, a)
+}
+
+func (n chaosNetwork) config() string {
 	ipam := fmt.Sprintf(`"type":"host-local","subnet":"%s"`, n.Subnets[0])
 	if n.Leased {
 		var ranges []string
@@ -59,6 +67,13 @@ func (n *chaosNetwork) config() string {
 		}
 		ipam = fmt.Sprintf(`"type":"weft-ipam","order":%q,"sticky":%t,"network_name":%q,"ipRanges":[%s]`,
 			n.order, n.Sticky, n.Space, strings.Join(ranges, ","))
+		if len(n.exclude) > 0 {
+			list, _ := json.Marshal(n.exclude)
+			ipam += `,"exclude":` + string(list)
+		}
+		if n.gateway.IsValid() {
+			ipam += fmt.Sprintf(`,"gateway":%q`, n.gateway)
+		}
 	}
 	plugin := `"type":"macvlan","master":"chaos1"`
 	if n.bridge {

@@ -1,7 +1,7 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-package addresses
+package plan_test
 
 import (
 	"testing"
@@ -19,13 +19,13 @@ func TestSegmentIsLinkAndVLAN(t *testing.T) {
 		{{Config: `{"type":"macvlan"}`, HostLink: "enp*"}, {Config: `{"type":"macvlan","master":"eth1"}`, HostLink: "enp*"}},
 		{{Config: `{"type":"sriov"}`, ResourceName: "example.com/a"}},
 		{{Config: `{"type":"sriov"}`, ResourceName: "example.com/b"}},
-		{{Config: `{"type":"other","name":"a"}`}, {Config: `{"type":"other","name":"a"}`}},
+		{{Config: `{"type":"other","name":"a"}`}, {Config: `{"type":"other","name":"a","ipam":{"network_name":"x"}}`}},
 		{{Config: `{"type":"other","name":"b"}`}},
 	}
 	for i, row := range rows {
 		for j, other := range rows {
 			a, b := row[0], other[len(other)-1]
-			if same := segment(a) == segment(b); same != (i == j) {
+			if same := a.Segment() == b.Segment(); same != (i == j) {
 				t.Errorf("%+v and %+v: same segment is %t, want %t", a, b, same, i == j)
 			}
 		}

@@ -1,0 +1,109 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/weftnet/weft/internal/ipam"
+)
+
+// spaceList holds the spaces, other than the current one, in which a network has leases.
+type spaceList struct {
+	current string
+	asked   time.Time
+	loaded  chan struct{}
+	others  []string
+	err     error
+}
+
+// otherSpaces asks once per network and edit, and again while there are some. Concurrent calls share the request.
+func (a *Allocator) otherSpaces(ctx context.Context, r *ipam.Request) ([]string, error) {
+	for {
+		a.mu.Lock()
+		list := a.spaces[r.Network]
+		if list == nil || list.current != r.Space || list.err != nil || len(list.others) > 0 && a.sched.now().Sub(list.asked) > memoryTime {
+			list = &spaceList{current: r.Space, asked: a.sched.now(), loaded: make(chan struct{})}
+			a.spaces[r.Network] = list
+			a.mu.Unlock()
+			others, err := a.cfg.Store.Spaces(ctx, r.Network, r.Space)
+			a.mu.Lock()
+			list.others, list.err = others, err
+			a.mu.Unlock()
+			close(list.loaded)
+			return others, err
+		}
+		a.mu.Unlock()
+		if !a.sched.await(ctx, list.loaded) {
+			return nil, fmt.Errorf("list addressleases: %w", ctx.Err())
+		}
+		if list.err == nil {
+			return list.others, nil
+		}
+	}
+}
+
+// neighbourSpaces returns the other spaces in which the networks of a request's segment lease addr's
+// subnet. Networks that each have their own network_name, and did not share one lately, are meant to be
+// separate: the same link name can lead to different segments on different nodes.
+func (a *Allocator) neighbourSpaces(r *ipam.Request, addr netip.Addr) (spaces []string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	recent := func(n watchedNetwork) []string {
+		if a.sched.now().Sub(n.edited) < memoryTime {
+			return []string{n.Space, n.former}
+		}
+		return []string{n.Space}
+	}
+	own := a.networks[r.Network]
+	related := func(space string) bool { return space == "" || r.Space == "" || slices.Contains(recent(own), space) }
+	for _, n := range a.networks {
+		if n.Segment == own.Segment && n.Segment != "" && n.Name != own.Name && slices.ContainsFunc(recent(n), related) &&
+			slices.ContainsFunc(n.Ranges, func(from ipam.Range) bool { return from.InSubnet(addr) }) {
+			spaces = append(spaces, recent(n)...)
+		}
+	}
+	return spaces
+}
+
+// checkOtherSpaces returns ErrInUse if the assignment's network leased addr to someone else under an earlier
+// network_name, which protects the pods of a node whose agent has not seen the edit. An address that is
+// being picked must be free on the other networks of its segment too.
+func (a *Allocator) checkOtherSpaces(ctx context.Context, s *assignment, addr netip.Addr) error {
+	spaces, err := a.otherSpaces(ctx, s.request)
+	if err != nil {
+		return err
+	}
+	if s.picking {
+		spaces = slices.Concat(spaces, a.neighbourSpaces(s.request, addr))
+	}
+	return a.checkSpaces(ctx, s, addr, spaces)
+}
+
+func (a *Allocator) checkSpaces(ctx context.Context, s *assignment, addr netip.Addr, spaces []string) error {
+	for _, space := range slices.Compact(slices.Sorted(slices.Values(spaces))) {
+		if space == s.request.Space {
+			continue
+		}
+		l, err := a.cfg.Store.Get(ctx, Name(space, addr))
+		switch {
+		case err != nil:
+		case l.Spec.Network == s.request.Network:
+			_, err = a.admit(ctx, s, l)
+		case s.picking:
+			if _, apart := a.apart(s.request.Network, l.Spec.Network); !apart {
+				err = ErrInUse
+			}
+		}
+		if err != nil && !errors.Is(err, ErrMissing) {
+			return err
+		}
+	}
+	return nil
+}
