@@ -30,7 +30,7 @@ import (
 //	POD INTERFACE NETWORK ADDRESSES [mtu N] [mac M]
 //	POD default FAMILY INTERFACE GATEWAY     a default route
 //	POD gateway INTERFACE GATEWAYS           from network-status
-//	NETWORK FROM > TO                        a connectivity probe
+//	NETWORK FROM > TO [denied by POLICY]     a connectivity probe
 type example struct {
 	name string
 	want string
@@ -112,6 +112,14 @@ default/data 10.91.0.1 > 10.91.0.2
 default/data 10.91.0.2 > 10.91.0.1
 default/storage 10.92.0.100 > 10.92.0.101
 default/storage 10.92.0.101 > 10.92.0.100
+`},
+		{name: "policy", want: `
+default/web net1 default/backend 10.13.0.2/24
+default/db net1 default/backend 10.13.0.3/24
+default/guest net1 default/backend 10.13.0.4/24
+default/backend 10.13.0.2 > 10.13.0.3 denied by default/db
+default/backend 10.13.0.3 > 10.13.0.4 denied by default/db
+default/backend 10.13.0.4 > 10.13.0.2
 `},
 		{name: "conf-dir", want: `
 default/left net1 default/rack 10.71.0.2/24
@@ -246,7 +254,7 @@ func lines(t *testing.T, dir string, r *sandbox.Report) (all []string) {
 		}
 	}
 	for _, p := range r.Probes {
-		all = append(all, fmt.Sprintf("%s %s > %s", p.Network, p.From.Address, p.To.Address))
+		all = append(all, strings.TrimSuffix(fmt.Sprintf("%s %s > %s denied by %s", p.Network, p.From.Address, p.To.Address, p.DeniedBy), " denied by "))
 	}
 	return all
 }

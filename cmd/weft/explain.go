@@ -24,12 +24,13 @@ type explainOptions struct {
 	files                []string
 	conf, binDir, output string
 	namespace            string
+	port, network        string
 }
 
 func newExplain(getenv func(string) string) *cobra.Command {
 	o := &explainOptions{sources: sources{getenv: getenv}}
 	cmd := &cobra.Command{
-		Use:   "explain [-f FILE...] [pod|node|vmi NAME]",
+		Use:   "explain [-f FILE...] [pod|node|vmi NAME | traffic FROM TO]",
 		Short: "Show why a pod is stuck or broken, and how its networks are chosen",
 		Long: `Explain pod shows why a pod does not start or its networks do not work, a remedy, and what could not
 be checked. For other pods, and with -o wide, it shows the plan: each interface, with the reason for its
@@ -41,12 +42,15 @@ and -n is also the namespace of objects that name none.
 
 Explain node shows what prevents a node from attaching pods.
 Explain vmi shows the source of each value in a VM's status.interfaces.
+Explain traffic shows which MultiNetworkPolicy rule allows a connection, or why none does. Each end is a
+pod or an address.
 
-Exit codes: 0 no failure, 1 a failure was found, 2 invalid usage.`,
+Exit codes: 0 no failure, 1 a failure was found or the traffic is denied, 2 invalid usage.`,
 		Example: `  weft explain pod web -n shop
   weft explain pod/web -o wide
   weft explain node worker-1
   weft explain vmi default/web
+  weft explain traffic shop/web shop/db --port 5432/tcp
   weft explain -f examples/demo pod default/by-json
   weft explain -f examples/demo --conf /etc/cni/net.d/00-multus.conf --bin-dir /opt/cni/bin`,
 		Args:              cobra.ArbitraryArgs,
@@ -58,6 +62,8 @@ Exit codes: 0 no failure, 1 a failure was found, 2 invalid usage.`,
 	inspectFlags(cmd, &o.files, &o.conf, &o.output)
 	cmd.Flags().Lookup("output").Usage = "table, wide, json, yaml, jsonpath=TEMPLATE or go-template=TEMPLATE"
 	cmd.Flags().StringVar(&o.binDir, "bin-dir", "", "check that the plugins exist in these directories, separated by colons")
+	cmd.Flags().StringVar(&o.port, "port", "", "for traffic: the destination, such as 5432, 53/udp or icmp")
+	cmd.Flags().StringVar(&o.network, "network", "", "for traffic: only this network (default: all that the ends share)")
 	return cmd
 }
 
@@ -72,7 +78,7 @@ func (o *explainOptions) complete(cmd *cobra.Command, args []string, prefix stri
 	var names []string
 	switch namespace := cmp.Or(o.namespace, o.config().Namespace()); {
 	case len(args) == 0:
-		names = []string{"pod", "node", "vmi"}
+		names = []string{"pod", "node", "vmi", "traffic"}
 	case len(args) > 1:
 	case explainKind(args[0]) == "pod":
 		names = o.objectNames(cmd, rest.Pods(), namespace)
@@ -91,13 +97,23 @@ func (o *explainOptions) run(cmd *cobra.Command, args []string) error {
 	if o.output == "name" {
 		return cli.Usagef("explain does not support -o name")
 	}
-	if len(args) == 0 {
+	switch {
+	case len(args) > 0 && args[0] == "traffic":
+		return o.traffic(cmd, args[1:])
+	case o.port+o.network != "":
+		return cli.Usagef("--port and --network are only for explain traffic")
+	case len(args) == 0:
 		return o.explainFiles(cmd, "")
 	}
+	return o.object(cmd, args)
+}
+
+// object explains a pod, node or VMI.
+func (o *explainOptions) object(cmd *cobra.Command, args []string) error {
 	word, target, _ := strings.Cut(strings.Join(args, "/"), "/")
 	kind := explainKind(word)
 	if kind == "" || target == "" || len(args) > 2 {
-		return cli.Usagef("invalid arguments %q: expected pod NAME, node NAME or vmi NAME", args)
+		return cli.Usagef("invalid arguments %q: expected pod NAME, node NAME, vmi NAME or traffic FROM TO", args)
 	}
 	if len(o.files) == 0 {
 		return o.live(cmd, kind, target)

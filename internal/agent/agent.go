@@ -21,6 +21,7 @@ import (
 	"github.com/weftnet/weft/internal/agent/config"
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/agent/debugview"
+	"github.com/weftnet/weft/internal/agent/enforce"
 	"github.com/weftnet/weft/internal/agent/metrics"
 	"github.com/weftnet/weft/internal/agent/netdriver"
 	"github.com/weftnet/weft/internal/agent/status"
@@ -56,6 +57,7 @@ type Agent struct {
 	view       *debugview.View
 	driver     *netdriver.Driver  // nil if the network driver is disabled
 	addresses  *addresses.Manager // nil if IPAM is disabled
+	policy     *enforce.Enforcer  // nil unless policy.enabled is set
 	vmReporter component          // nil if VMI reporting is disabled
 	taint      *taint.Remover     // nil without cni.startupTaint
 	recent     *status.Recent
@@ -73,6 +75,7 @@ func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
 	var err error
 	a.cluster, err = informers.New(informers.Config{
 		NodeName: cfg.NodeName, Kubeconfig: cfg.Kubeconfig, UserAgent: "weft-agent/" + version, Outline: debugview.Outline,
+		Policies: cfg.Policy.Enabled,
 	}, part("informers"))
 	var confErr, plannerErr error
 	a.publisher, confErr = conflist.New(a.conflistOptions(), part("confpub"))
@@ -112,6 +115,9 @@ func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
 	}
 	if cfg.IPAM.Enabled {
 		err = errors.Join(err, a.addIPAM(part("ipam")))
+	}
+	if cfg.Policy.Enabled {
+		a.addPolicy(part("policy"))
 	}
 	a.source = cached.New(a.cluster, cached.Options{Kubelet: a.kubeletDevices, Own: a.claimedDevices, IPAM: a.view.IPAM})
 	if machines := newVMReporter(a, part("vmi")); machines != nil {
@@ -218,6 +224,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	if a.addresses != nil {
 		g.startBackend(task{"ipam", a.addresses.Run})
+	}
+	if a.policy != nil {
+		g.startBackend(task{"policy", a.policy.Run})
 	}
 	if a.vmReporter != nil {
 		g.startBackend(a.vmReporter)

@@ -24,11 +24,15 @@ const syncWait = 10 * time.Second
 func (a *Agent) handle(ctx context.Context, req protocol.Request) protocol.Response {
 	start := time.Now()
 	wake.AwaitClosed(ctx, a.cluster.Synced(), syncWait)
-	res := planner.Handle(ctx, req,
-		func(*netconf.Conf) (planner.Source, error) { return a.plannerSource(ctx, req) },
-		func(ctx context.Context, r protocol.ReportRequest, _ planner.Open) protocol.Response {
-			return a.reconciler.Report(ctx, r)
-		})
+	res := protocol.Response{Error: a.ensureFilters(ctx, &req)}
+	if res.Error == nil {
+		res = planner.Handle(ctx, req,
+			func(*netconf.Conf) (planner.Source, error) { return a.plannerSource(ctx, req) },
+			func(ctx context.Context, r protocol.ReportRequest, _ planner.Open) protocol.Response {
+				return a.reconciler.Report(ctx, r)
+			})
+	}
+	res.Policy = a.needsFilters(res.Plan)
 	a.addServiceRanges(ctx, res.Plan)
 	var code uint
 	if res.Error != nil {

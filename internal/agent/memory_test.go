@@ -237,7 +237,7 @@ func (p *process) within(t *testing.T, limit int) {
 }
 
 // highWater returns the agent's peak RSS.
-func (p *process) highWater(t *testing.T) int {
+func (p *process) highWater(t testing.TB) int {
 	t.Helper()
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
 	if err != nil {

@@ -40,6 +40,11 @@ func (a *Agent) nodeReport() nodereport.Report {
 		links := a.links.State()
 		r.Bridges, r.DownLinks = links.Bridges, links.Down
 	}
+	if r.Policy = a.policy != nil; r.Policy && len(r.Problems) == 0 {
+		if err := a.policy.Err(); err != nil {
+			r.Problems = append(r.Problems, cnierr.Bound("pods with secondary networks cannot start without their policies: "+err.Error(), cnierr.MaxText))
+		}
+	}
 	if state.Counts.Quarantined > 0 {
 		r.Warnings = append(r.Warnings, "corrupt attachment records were quarantined")
 	}

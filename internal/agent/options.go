@@ -51,6 +51,9 @@ func (a *Agent) statusOptions(log *slog.Logger) podstatus.Options {
 		Claims:        a,
 		Lost:          a.links.Cause,
 	}
+	if a.cfg.Policy.Enabled {
+		o.Claimed = a.claimedStatus
+	}
 	if raw, ok := a.cfg.CNI.Conf["deviceInfoDir"]; ok {
 		_ = json.Unmarshal(raw, &o.DeviceInfoDir) // validated by package config
 	}

@@ -31,7 +31,7 @@ type lossRig struct {
 	before string // net1's MAC and address
 }
 
-func newLossRig(t *testing.T, plugin, ipamType string) *lossRig {
+func newLossRig(t testing.TB, plugin, ipamType string) *lossRig {
 	t.Helper()
 	r := &lossRig{rig: newRig(t)}
 	ipam := map[string]any{"type": ipamType, "subnet": "10.9.0.0/24", "dataDir": filepath.Join(r.dir, "ipam")}

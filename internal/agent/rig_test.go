@@ -39,7 +39,7 @@ const (
 // rig is a node without a kubelet: the real weft-agent and weft-cni, a primary conf and
 // NADs with recording delegates, and an API server.
 type rig struct {
-	t      *testing.T
+	t      testing.TB
 	server *kubetest.Server
 	weft   string // directory of weft-agent and weft-cni
 	dir    string
@@ -58,7 +58,7 @@ type process struct {
 	ended chan error
 }
 
-func newRig(t *testing.T) *rig {
+func newRig(t testing.TB) *rig {
 	t.Helper()
 	dir := t.TempDir()
 	netns := kerneltest.Netns(t).Path()
@@ -409,7 +409,7 @@ func (r *rig) get(path string) (int, string) {
 }
 
 // rss is the agent's anonymous memory in bytes.
-func (p *process) rss(t *testing.T) int {
+func (p *process) rss(t testing.TB) int {
 	t.Helper()
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
 	if err != nil {

@@ -47,6 +47,7 @@ const (
 	DeviceFailed        ID = "DeviceFailed"
 	Misconfigured       ID = "Misconfigured"
 	NotPlaced           ID = "NotPlaced"
+	PolicyNotEnforced   ID = "PolicyNotEnforced"
 )
 
 // Tag names the cause in an error's text. It is for an error that only the kubelet can report.

@@ -6,7 +6,11 @@ package facts
 import (
 	"encoding/json"
 	"errors"
+	"strings"
 )
+
+// IsNAD reports whether a network's name, as in network-status, is the namespace/name of a NAD.
+func IsNAD(network string) bool { return strings.Contains(network, "/") }
 
 // NADConfig returns the spec.config of a NetworkAttachmentDefinition in JSON, or "" if it has none.
 func NADConfig(object []byte) (string, error) {

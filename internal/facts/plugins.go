@@ -38,6 +38,7 @@ type PluginTraits struct {
 	ReadsIPs    bool // likewise for requested IP addresses
 	Ordered     bool // it reads or changes the pod's other interfaces or routes
 	KeepsRoutes bool // in a chain, it leaves the interface's routes as they are
+	OwnPolicies bool // it enforces MultiNetworkPolicies itself
 }
 
 var plugins = map[string]PluginTraits{
@@ -54,7 +55,7 @@ var plugins = map[string]PluginTraits{
 	"dummy":               {Creates: "dummy", RunsIPAM: true},
 	"tap":                 {RunsIPAM: true, ReadsMAC: true},
 	"ovs":                 {ReadsMAC: true},
-	"ovn-k8s-cni-overlay": {ReadsMAC: true, ReadsIPs: true},
+	"ovn-k8s-cni-overlay": {ReadsMAC: true, ReadsIPs: true, OwnPolicies: true},
 	"tuning":              {ReadsMAC: true, KeepsRoutes: true},
 	"bandwidth":           {Creates: "ifb", KeepsRoutes: true},
 	"portmap":             {KeepsRoutes: true},

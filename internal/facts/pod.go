@@ -3,6 +3,8 @@
 
 package facts
 
+import "strings"
+
 // PodRef identifies one pod. The UID distinguishes it from a later pod with the same name.
 type PodRef struct{ Namespace, Name, UID string }
 
@@ -17,6 +19,9 @@ const (
 
 // IsLauncher reports whether a pod's labels are those of a pod that runs a KubeVirt VM.
 func IsLauncher(labels map[string]string) bool { return labels["kubevirt.io"] == "virt-launcher" }
+
+// BridgedName returns the name that KubeVirt gives a launcher's link when it bridges it to the VM.
+func BridgedName(ifName string) string { return strings.TrimPrefix(ifName, "pod") + "-nic" }
 
 // IsMigrationTarget reports whether a pod waits for a VM that still runs in another pod.
 func IsMigrationTarget(labels, annotations map[string]string) bool {

@@ -15,10 +15,12 @@ const (
 	MissingDevice          ID = "missing-device"
 	MissingPlugin          ID = "missing-plugin"
 	InvalidService         ID = "invalid-service"
+	InvalidPolicy          ID = "invalid-policy"
 	InvalidDriverConfig    ID = "invalid-driver-config"
 	InvalidClaimParameters ID = "invalid-claim-parameters"
 
 	UncheckedInput             ID = "unchecked-input"
+	IneffectivePolicy          ID = "ineffective-policy"
 	DuplicateObject            ID = "duplicate-object"
 	UnknownKey                 ID = "unknown-key"
 	MisplacedKey               ID = "misplaced-key"
@@ -100,6 +102,10 @@ func All() []Rule { //nolint:funlen // a table
 			"correct the field that the message names",
 		},
 		{
+			InvalidPolicy, Fault, "A MultiNetworkPolicy is too large, or has an invalid selector, CIDR, port or type. That part allows nothing.",
+			"correct the field that the message names",
+		},
+		{
 			InvalidDriverConfig, Fault, "A node or cluster configuration of the network driver is invalid.",
 			"correct the field that the message names",
 		},
@@ -114,6 +120,10 @@ func All() []Rule { //nolint:funlen // a table
 		{
 			DuplicateObject, Warning, "The input defines a pod or NAD twice.",
 			"remove or rename one definition",
+		},
+		{
+			IneffectivePolicy, Warning, "A MultiNetworkPolicy names no network or an unknown one, or has rules for a direction that `policyTypes` omits.",
+			"correct the annotation k8s.v1.cni.cncf.io/policy-for, or policyTypes",
 		},
 		{
 			UnknownKey, Warning, "A field, annotation or plugin key is unknown or seems misspelt, and has no effect.",

@@ -56,6 +56,10 @@ func TestSameObjects(t *testing.T) {
 			set{"services.enabled": true, "networkDriver.enabled": true},
 			[]string{"", "operator", "component:services", "component:network-status", driver},
 		},
+		"policies": {
+			set{"policy.enabled": true, "policy.installCRD": false, "services.enabled": true, "networkDriver.enabled": true},
+			[]string{"", "operator", "component:services", driver, "component:policy"},
+		},
 		"IPAM": {
 			set{"ipam.enabled": true, "ipam.installClaimCRD": false, "networkDriver.enabled": true, "operator.webhook.pods": true},
 			[]string{"", "operator", pods, "component:ipam", driver},

@@ -186,7 +186,7 @@ func selects(f *ast.File, pkg, name string) bool {
 
 // layers lists the layers from the bottom. A package imports only its own layer and lower ones.
 var layers = [][]string{
-	{"api", "vmistatus", "internal/kube", "internal/host", "internal/ipam", "internal/cause", "internal/facts", "internal/errtext", "internal/eventually", "internal/health", "internal/logs", "internal/prom", "internal/rule", "internal/tenant", "internal/version", "internal/wake", "internal/yamltext"},
+	{"api", "vmistatus", "internal/kube", "internal/host", "internal/ipam", "internal/cause", "internal/facts", "internal/errtext", "internal/eventually", "internal/health", "internal/logs", "internal/policy", "internal/prom", "internal/rule", "internal/tenant", "internal/version", "internal/wake", "internal/yamltext"},
 	{"internal/cni", "internal/dra", "internal/vm"},
 	{"internal/agent", "internal/operator", "internal/cli"},
 	{"cmd"},

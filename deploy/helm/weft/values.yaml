@@ -50,6 +50,12 @@ ipam:
   # Node's machine is always off, as with a cloud provider's node controller.
   deletedNodeDelay: 10m
 
+# Enforces MultiNetworkPolicies; see docs/guides/policy.md. Adds NET_ADMIN and SYS_ADMIN.
+policy:
+  enabled: false
+  # Installs the CRD unless it exists. "helm template" cannot check that; set this to false.
+  installCRD: true
+
 # DNS names and Services on secondary networks; see docs/guides/services.md.
 services:
   enabled: false
@@ -91,7 +97,7 @@ directories:
   kubelet: ""
   # Used only by the network driver.
   sysfs: /sys
-  # Also for the driver: where the runtime keeps pods' network namespaces, if not in /var/run/netns.
+  # For the driver and policies: where the runtime keeps pods' network namespaces, if not in /var/run/netns.
   # With containerd's netns_mounts_under_state_dir, set /run/containerd/io.containerd.grpc.v1.cri/netns.
   netns: ""
 
@@ -127,8 +133,8 @@ agent:
     port: 443
 
 operator:
-  # auto follows networkDriver.enabled, ipam.enabled, services.enabled and placement.enabled. Without
-  # these, the operator runs only the webhook.
+  # auto follows networkDriver.enabled, ipam.enabled, services.enabled, placement.enabled and policy.enabled.
+  # Without the first four, the operator runs only the webhook.
   enabled: auto
   replicas: 2
   # Memory limit in MiB.

@@ -126,6 +126,13 @@ func (c *Config) checkTakeOver() error {
 	return nil
 }
 
+func (c *Config) checkPolicy() error {
+	if c.Policy.Enabled && !c.CNI.Enabled {
+		return errors.New("needs cni.enabled")
+	}
+	return nil
+}
+
 func checkAbsolute(s string) error {
 	switch {
 	case s == "":

@@ -28,6 +28,7 @@ type Config struct {
 	CNI            CNI
 	NetworkDriver  NetworkDriver
 	IPAM           IPAM
+	Policy         Policy
 	VMI            VMI
 
 	// The agent's own pod, from POD_NAMESPACE and POD_NAME; empty outside a pod.
@@ -79,6 +80,9 @@ type IPAM struct {
 	TakeOverWhereabouts bool
 	Probe               bool
 }
+
+// Policy configures network policies on secondary networks.
+type Policy struct{ Enabled bool }
 
 // VMI configures interface reporting for KubeVirt VMIs.
 type VMI struct {

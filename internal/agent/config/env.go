@@ -17,6 +17,7 @@ func (c *Config) applyEnv(getenv func(string) string) (errs []error) {
 		"ipam.probe":               "WEFT_IPAM_PROBE",
 		"ipam.takeOverWhereabouts": "WEFT_IPAM_TAKE_OVER_WHEREABOUTS",
 
+		"policy.enabled":        "WEFT_POLICY",
 		"vmi.observedAddresses": "WEFT_VMI_OBSERVED_ADDRESSES",
 	}
 	for _, f := range c.fields() {

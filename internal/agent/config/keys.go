@@ -55,7 +55,7 @@ type setter struct {
 
 // fields returns the table of all keys, bound to c.
 func (c *Config) fields() []field {
-	return slices.Concat(c.nodeFields(), c.cniFields(), c.driverFields(), c.ipamFields(), c.vmiFields())
+	return slices.Concat(c.nodeFields(), c.cniFields(), c.driverFields(), c.ipamFields(), c.policyFields(), c.vmiFields())
 }
 
 // setText decodes a value as it would be written in YAML without quotes.
@@ -116,6 +116,12 @@ func (c *Config) ipamFields() []field {
 		choice(Key{"ipam.order", "random", "which free address is picked if a weft-ipam network sets no order: random or lowest. `WEFT_IPAM_ORDER` overrides it"}, &c.IPAM.Order, "random", "lowest"),
 		{Key{"ipam.probe", "false", "ask the segment whether another host uses an address, if its network does not set probe. `WEFT_IPAM_PROBE` overrides it"}, flag(&c.IPAM.Probe), nil},
 		{Key{"ipam.takeOverWhereabouts", "false", "also serve networks with ipam.type whereabouts, once `weft ipam import` has finished. `WEFT_IPAM_TAKE_OVER_WHEREABOUTS` overrides it"}, flag(&c.IPAM.TakeOverWhereabouts), c.checkTakeOver},
+	}
+}
+
+func (c *Config) policyFields() []field {
+	return []field{
+		{Key{"policy.enabled", "false", "enforce MultiNetworkPolicies. Needs NET_ADMIN and SYS_ADMIN. `WEFT_POLICY` overrides it"}, flag(&c.Policy.Enabled), c.checkPolicy},
 	}
 }
 

@@ -177,8 +177,19 @@ type Sandbox struct {
 	// Deletes counts DEL attempts.
 	Deletes     int          `json:"deletes,omitempty"`
 	Attachments []Attachment `json:"attachments"`
+	// Filters lists the links that MultiNetworkPolicies select.
+	Filters []Filter `json:"filters,omitempty"`
 	// Fault is the error from reading the record, if any.
 	Fault string `json:"fault,omitempty"`
+}
+
+// Filter is a link's policies, and the packets that they have dropped.
+type Filter struct {
+	Network        string   `json:"network"`
+	Interface      string   `json:"interface"`
+	Policies       []string `json:"policies"`
+	DroppedIngress uint64   `json:"droppedIngress"`
+	DroppedEgress  uint64   `json:"droppedEgress"`
 }
 
 // Attachment is one interface of a sandbox.

@@ -58,8 +58,9 @@ type View struct {
 
 	IPAM    IPAM // nil if IPAM is disabled
 	Claimed func(podUID string) (devices map[string][]string, driver string)
-	Devices func() []debug.DeviceCount  // nil if the network driver is disabled
-	VMIs    func() (differing, all int) // nil if VMI reporting is disabled
+	Filters func(*recordwatch.Sandbox) []debug.Filter // nil unless policies are enforced
+	Devices func() []debug.DeviceCount                // nil if the network driver is disabled
+	VMIs    func() (differing, all int)               // nil if VMI reporting is disabled
 }
 
 // IPAM is the agent's address management.
@@ -125,6 +126,9 @@ func (v *View) Pods() []debug.Pod {
 		shown := sandbox(s)
 		for i, a := range shown.Attachments {
 			shown.Attachments[i].Fault, shown.Attachments[i].Cause = v.LinkFault(s, a.Interface)
+		}
+		if v.Filters != nil {
+			shown.Filters = v.Filters(s)
 		}
 		d.Sandboxes = append(d.Sandboxes, shown)
 	}

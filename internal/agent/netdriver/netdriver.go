@@ -67,6 +67,7 @@ type Driver struct {
 	store    *state.Store
 	teardown *teardown
 	ipam     claim.IPAM
+	admit    Admit // nil unless policies are enforced
 	open     func(sysfs string) (Kernel, error)
 
 	recovered chan struct{} // closed once the claims prepared before this start are loaded

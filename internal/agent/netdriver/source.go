@@ -96,7 +96,8 @@ func (d *Driver) AwaitRecovery(ctx context.Context, timeout time.Duration) error
 	return nil
 }
 
-// guardedHandover refuses a handover while another pod holds one of the pod's claims.
+// guardedHandover refuses a handover while another pod holds one of the pod's claims, or the links would
+// escape their policies.
 type guardedHandover struct {
 	*handover.Handover
 	d *Driver
@@ -104,7 +105,7 @@ type guardedHandover struct {
 
 // Attach moves a pod's prepared devices into the sandbox.
 func (h guardedHandover) Attach(ctx context.Context, s handover.Sandbox) ([]handover.AttachedLink, error) {
-	if err := h.d.checkExclusive(ctx, s); err != nil {
+	if err := cmp.Or(h.d.checkExclusive(ctx, s), h.d.checkPolicy(ctx, s)); err != nil {
 		return nil, errors.Join(err, h.Stopped(s))
 	}
 	return h.Handover.Attach(ctx, s)

@@ -33,6 +33,8 @@ type clusterDoctor struct {
 	pods   []get.Pod // unfinished pods that request networks
 
 	invalid map[string]bool // objects in which lint found a fault
+
+	otherEnforcer string // a DaemonSet that enforces MultiNetworkPolicies
 }
 
 // Cluster checks all nodes, networks and addresses. If Weft is not installed, it
@@ -54,7 +56,7 @@ func Cluster(ctx context.Context, api *rest.Client) (*Report, error) {
 	}
 	listed := d.listNetworks(ctx)
 	if pods := d.checkPods(ctx); listed {
-		d.lintObjects(ctx, lint.Objects{NADs: d.nads, Pods: pods})
+		d.lintObjects(ctx, lint.Objects{NADs: d.nads, Pods: pods, Policies: d.checkPolicies(ctx)})
 	}
 	if !d.checkRemoval() { // the agents then report nothing
 		d.checkPlugins()

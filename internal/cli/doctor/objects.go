@@ -14,6 +14,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/validate"
 	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/policy"
 	"github.com/weftnet/weft/internal/rule"
 )
 
@@ -71,6 +72,8 @@ func checkOf(f lint.Finding) string {
 		return ipamCheck
 	case kind == "NetworkAttachmentDefinition":
 		return "networks"
+	case kind == policy.Kind:
+		return policyCheck
 	case kind == "pod":
 		return "pods"
 	}

@@ -129,6 +129,8 @@ func (d *clusterDoctor) checkOtherSoftware(ctx context.Context) {
 		case name == "weft-agent" && len(d.agents) == 0:
 			d.addAt(ResultFault, "install", object, "", "has no pods", "kubectl describe daemonset -n "+set.Meta.Namespace+" "+name)
 		case d.checkHotPlugController(set):
+		case isPolicyDaemon(name):
+			d.otherEnforcer = object
 		case strings.Contains(name, "multus"):
 			d.addAt(ResultWarn, "multus", object, "", "Multus is installed, and Weft replaces it", "follow docs/migrate/multus.md")
 		case strings.HasPrefix(name, "istio-cni"), name == "linkerd-cni":

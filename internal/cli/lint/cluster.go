@@ -14,11 +14,12 @@ import (
 	"github.com/weftnet/weft/internal/dra/validate"
 	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/policy"
 )
 
 // Objects holds the lists that were read from an API server.
 type Objects struct {
-	NADs, Pods                              []rest.Object
+	NADs, Pods, Policies                    []rest.Object
 	Claims, Templates, Classes, NodeConfigs []rest.Object
 }
 
@@ -46,6 +47,7 @@ func (w *World) lintStored(ctx context.Context, objects Objects) *Report {
 	const resource = "resource.k8s.io/v1"
 	add("k8s.cni.cncf.io/v1", nadKind, objects.NADs)
 	add("v1", "Pod", objects.Pods)
+	add(policy.APIVersion, policy.Kind, objects.Policies)
 	add(resource, validate.KindClaim, objects.Claims)
 	add(resource, validate.KindTemplate, objects.Templates)
 	add(resource, validate.KindClass, objects.Classes)

@@ -71,7 +71,7 @@ func (w *World) compare() []Finding {
 	for _, f := range w.checkAddresses(cluster) {
 		found = append(found, w.locate(f))
 	}
-	return append(found, w.checkServices()...)
+	return slices.Concat(found, w.checkServices(), w.checkPolicies())
 }
 
 // unsuppressed drops the findings that their object's annotation suppresses.

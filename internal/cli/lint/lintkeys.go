@@ -15,6 +15,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 	"github.com/weftnet/weft/internal/cni/validate"
+	"github.com/weftnet/weft/internal/policy"
 	"github.com/weftnet/weft/internal/rule"
 	"github.com/weftnet/weft/internal/tenant"
 )
@@ -95,7 +96,7 @@ func (c *keyChecker) placement(n *yaml.Node, path []string) {
 
 // checkKind warns if an object was skipped because its kind is misspelt.
 func checkKind(o manifests.Object) []Finding {
-	want := validate.Closest(o.Kind, nadKind, v2alpha1.NodeConfigKind, v2alpha1.ClusterConfigKind,
+	want := validate.Closest(o.Kind, nadKind, policy.Kind, v2alpha1.NodeConfigKind, v2alpha1.ClusterConfigKind,
 		"Pod", "Deployment", "StatefulSet", "DaemonSet", "Job", "CronJob", "ResourceClaim", "ResourceClaimTemplate", "DeviceClass")
 	if want == "" || want == o.Kind || rule.Ignored(ignoreAnnotation(o.Node), rule.UncheckedInput) {
 		return nil

@@ -76,8 +76,7 @@ func (w *World) checkServices() (found []Finding) {
 				return
 			}
 			field, text, _ := strings.Cut(err.Error(), ": ")
-			line := fieldLine(s.source.Node, strings.Replace(field, "annotation ", "metadata.annotations.", 1))
-			found = append(found, newFinding(id.At(s.object(), field, text), &Source{File: s.source.Place.File, Line: s.source.Offset + line}))
+			found = append(found, locateIn(s.source, id.At(s.object(), field, text)))
 		}
 		binding, err := service.Parse(&s.Service)
 		if add(rule.InvalidService, err); err != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 	"github.com/weftnet/weft/internal/cni/validate"
 	"github.com/weftnet/weft/internal/host/regular"
+	"github.com/weftnet/weft/internal/policy"
 	"github.com/weftnet/weft/internal/rule"
 )
 
@@ -38,6 +39,7 @@ type World struct {
 	lineStarts    map[string][]int // byte offset of each line, by file; filled on demand
 	driverObjects []driverObject
 	services      []*networkService
+	policies      []networkPolicy
 	skipped       map[string]int // see Report.Skipped
 
 	selectorSlices map[string]string // a slice for which service.FromSelector holds, by its Service's namespace/name
@@ -160,6 +162,8 @@ func (w *World) visit(o manifests.Object) {
 	switch service := newNetworkService(o, w.Set.Namespace); {
 	case service != nil:
 		object, w.services = service.object(), append(w.services, service)
+	case o.Kind == policy.Kind:
+		object = w.addPolicy(o)
 	case o.Kind == nadKind:
 		object = validate.NADObject(o.Ref)
 		w.found = append(w.found, checkKeys(o)...)

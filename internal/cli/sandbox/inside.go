@@ -20,6 +20,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cli/input"
 	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/cli/traffic"
 	"github.com/weftnet/weft/internal/cni/netstatus"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
@@ -110,6 +111,7 @@ type inside struct {
 	missing   []string // link types that the kernel lacks
 	report    *Report
 	set       *manifests.Set
+	objects   *traffic.Objects
 	pods      []podSandbox
 }
 
@@ -304,6 +306,9 @@ func (i *inside) verify(ctx context.Context) {
 	paths := map[string]string{}
 	for _, p := range i.report.Pods {
 		paths[p.id()] = p.Netns
+	}
+	if len(i.objects.Policies) > 0 {
+		i.expectDenials(i.enforcePolicies())
 	}
 	runProbes(ctx, i.report.Probes, paths)
 }

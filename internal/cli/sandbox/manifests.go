@@ -14,6 +14,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cli/input"
 	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/cli/traffic"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 )
 
@@ -85,6 +86,12 @@ func writeManifests(set *manifests.Set) error {
 // loadManifests parses the request's manifests, reports their errors and stores the objects.
 func (i *inside) loadManifests() (*manifests.Set, error) {
 	set := &manifests.Set{Namespace: i.Namespace}
+	i.objects = traffic.NewObjects()
+	set.Visit = func(o manifests.Object) {
+		if err := i.objects.Add(set, o); err != nil {
+			i.addError(err)
+		}
+	}
 	for _, f := range i.Manifests {
 		set.Add(f.Name, f.Data)
 	}

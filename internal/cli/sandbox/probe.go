@@ -28,6 +28,8 @@ const (
 	probeTime = 5 * time.Second
 	// resendAfter is the retransmission interval. A link may drop packets while it comes up.
 	resendAfter = 200 * time.Millisecond
+	// deniedTime is how long a packet that policies deny is sent.
+	deniedTime = 3 * resendAfter
 )
 
 // planProbes arranges each secondary network's pods in a ring, so that every pod sends and receives.
@@ -118,29 +120,39 @@ func runProbes(ctx context.Context, probes []Probe, paths map[string]string) {
 func (p *Probe) run(ctx context.Context, paths map[string]string) {
 	ctx, cancel := context.WithTimeout(ctx, probeTime)
 	defer cancel()
-	took, err := p.exchange(ctx, paths)
-	if err != nil {
+	switch took, err := p.exchange(ctx, paths); {
+	case p.DeniedBy != "" && err == nil:
+		p.Error = "it arrived, although it is denied by " + p.DeniedBy
+	case p.DeniedBy != "" && (errors.Is(err, errLost) || errors.Is(err, unix.EPERM)):
+	case err != nil:
 		p.Error = err.Error()
-		return
+	default:
+		p.Milliseconds = toMilliseconds(took)
 	}
-	p.Milliseconds = toMilliseconds(took)
 }
+
+var errLost = fmt.Errorf("nothing arrived in %s", probeTime)
 
 func (p *Probe) exchange(ctx context.Context, paths map[string]string) (time.Duration, error) {
 	at := p.To.Interface
 	if p.anyInterface {
 		at = ""
 	}
-	receiver, err := listen(ctx, paths[p.To.Pod], p.To, at)
+	receiver, err := listen(ctx, paths[p.To.Pod], p.To, at, p.port)
 	if err != nil {
 		return 0, fmt.Errorf("receive: %w", err)
 	}
 	defer receiver.Close()
-	sender, err := listen(ctx, paths[p.From.Pod], p.From, p.From.Interface)
+	sender, err := listen(ctx, paths[p.From.Pod], p.From, p.From.Interface, 0)
 	if err != nil {
 		return 0, fmt.Errorf("send: %w", err)
 	}
 	defer sender.Close()
+	if p.DeniedBy != "" {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, deniedTime)
+		defer cancel()
+	}
 	to, err := netip.ParseAddrPort(receiver.LocalAddr().String())
 	if err != nil {
 		return 0, fmt.Errorf("read own address: %w", err)
@@ -168,7 +180,7 @@ func sendNonce(ctx context.Context, sender, receiver *net.UDPConn, to netip.Addr
 		}
 	}
 	if last == nil {
-		last = fmt.Errorf("nothing arrived in %s", probeTime)
+		last = errLost
 	}
 	return 0, last
 }
@@ -194,13 +206,13 @@ func awaitNonce(receiver *net.UDPConn, nonce []byte, from netip.Addr, until time
 
 // listen opens a socket in a pod, bound to link unless that is empty. It retries during IPv6 duplicate
 // address detection.
-func listen(ctx context.Context, path string, end Endpoint, link string) (*net.UDPConn, error) {
+func listen(ctx context.Context, path string, end Endpoint, link string, port uint16) (*net.UDPConn, error) {
 	n, err := kernel.OpenNetns(path)
 	if err != nil {
 		return nil, err
 	}
 	defer n.Close()
-	addr := netip.AddrPortFrom(zoned(end.Address, end.index), 0)
+	addr := netip.AddrPortFrom(zoned(end.Address, end.index), port)
 	for {
 		conn, err := n.ListenUDP(ctx, link, addr)
 		if !errors.Is(err, unix.EADDRNOTAVAIL) || !wake.Pause(ctx, resendAfter) {

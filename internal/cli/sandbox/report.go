@@ -81,11 +81,14 @@ type Probe struct {
 	To      Endpoint `json:"to"`
 	// Milliseconds is how long the packet took, 0 when it did not arrive.
 	Milliseconds float64 `json:"milliseconds"`
-	Error        string  `json:"error,omitempty"` // empty if the packet arrived
+	Error        string  `json:"error,omitempty"` // empty if the packet arrived, or was denied as expected
+	// DeniedBy names the policies because of which the packet must not arrive.
+	DeniedBy string `json:"deniedBy,omitempty"`
 
 	// anyInterface is set if the receiver has several secondary networks. If two share a segment, the
 	// kernel answers ARP on both, so the packet may arrive on either.
 	anyInterface bool
+	port         uint16 // 0 for any
 }
 
 // Endpoint is one end of a probe.
@@ -140,6 +143,8 @@ func (r *Report) writeLines(page *output.Page) {
 		result := "arrived in " + milliseconds(p.Milliseconds)
 		if p.Error != "" {
 			result = "FAILED: " + p.Error
+		} else if p.DeniedBy != "" {
+			result = "denied by " + p.DeniedBy + ", as expected"
 		}
 		page.Line("%s: %s -> %s %s", p.Network, p.From, p.To, result)
 	}

@@ -61,6 +61,8 @@ func Handle(ctx context.Context, req protocol.Request, open Open, report func(co
 			return protocol.Response{Error: protocol.NewError(err)}
 		}
 		return protocol.Response{Done: true}
+	case protocol.VerbPolicy: // an agent that asks for this request has enforced the policies before it calls Handle
+		return protocol.Response{Done: true}
 	case protocol.VerbMigration:
 		return migration(ctx, *req.Migration, open)
 	case protocol.VerbApply:

@@ -273,6 +273,9 @@ func (c *change) attachOne(ctx context.Context, i int) error {
 		return err
 	}
 	a.Attempted = true
+	if err := c.awaitFilters(ctx, c.s.Body.Sandbox); err != nil {
+		return err
+	}
 	// The attempt is recorded first, so that undoing it also ends the tokens of a failed request.
 	leased, err := c.allocate(ctx, &c.s.Body.Plan, i, i+1)
 	if err != nil {

@@ -7,11 +7,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/weftnet/weft/internal/cni/record"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
@@ -64,7 +64,7 @@ func currentName(ns *kernel.Netns, a *record.Attachment) (string, error) {
 	if a.Link != nil {
 		return ns.NameOf(kernel.LinkID(*a.Link))
 	}
-	bridged := strings.TrimPrefix(a.IfName, "pod") + "-nic"
+	bridged := facts.BridgedName(a.IfName)
 	if len(bridged) > unix.IFNAMSIZ-1 {
 		return "", kernel.ErrNoLink
 	}

@@ -66,6 +66,10 @@ func (t *transaction) attachAll(ctx context.Context, p *plan.Plan) ([]byte, erro
 // addInterfaces runs ADD for every attachment, hands over devices and sets the routes.
 func (t *transaction) addInterfaces(ctx context.Context, p *plan.Plan, leased map[int]*ipam.Result) ([]*results.Result, error) {
 	added, present := make([]*results.Result, len(p.Attachments)), make([]result, len(p.Attachments))
+	filtered, err := t.startFilters(ctx, &p.Attachments[0])
+	if err != nil {
+		return nil, err
+	}
 	var guard *primaryGuard
 	defer func() { guard.close() }()
 	for n, batch := range batches(p.Attachments, t.conf.ConcurrentPlugins) {
@@ -74,7 +78,7 @@ func (t *transaction) addInterfaces(ctx context.Context, p *plan.Plan, leased ma
 			present[i] = result{i, &p.Attachments[i], added[i]}
 			return err
 		})...)
-		if err == nil && n == 0 { // the primary network, alone
+		if err = cmp.Or(err, filtered()); err == nil && n == 0 { // the primary network, alone
 			guard, err = t.guardPrimary(p.KeepPrimary)
 		}
 		if err != nil {

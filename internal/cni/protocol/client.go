@@ -36,7 +36,7 @@ type Client struct {
 	detached bool
 
 	// Set by the last plan response.
-	wantsReport, wantsHandover bool
+	wantsReport, wantsHandover, wantsPolicy bool
 }
 
 // Spawned reports whether the planner is a child process rather than the agent.
@@ -67,7 +67,7 @@ func (c *Client) plan(ctx context.Context, verb string, req PlanRequest, read fu
 	for _, f := range req.Files {
 		have[f.Need] = true
 	}
-	c.wantsReport, c.wantsHandover = false, false
+	c.wantsReport, c.wantsHandover, c.wantsPolicy = false, false, false
 	for round := range maxRounds {
 		ask := Request{RequestID: requestID(req.Sandbox, strconv.Itoa(round)), Verb: verb, Plan: &req}
 		if verb == VerbApply {
@@ -78,7 +78,7 @@ func (c *Client) plan(ctx context.Context, verb string, req PlanRequest, read fu
 			return nil, err
 		}
 		if res.Plan != nil {
-			c.wantsReport, c.wantsHandover = res.Report, res.Handover
+			c.wantsReport, c.wantsHandover, c.wantsPolicy = res.Report, res.Handover, res.Policy
 			return res.Plan, nil
 		}
 		for _, need := range res.Need {
@@ -167,6 +167,20 @@ func (c *Client) Handover(ctx context.Context, req HandoverRequest) error {
 	}
 	defer stop()
 	_, err = c.exchange(ctx, Request{RequestID: requestID(req.Sandbox, VerbHandover), Verb: VerbHandover, Handover: &req})
+	return err
+}
+
+// WantsPolicy reports whether the last plan's links must not be created before a call to Policy.
+func (c *Client) WantsPolicy() bool { return c.wantsPolicy }
+
+// Policy returns once the attachments in the sandbox's record have their filters. Errors are as for Plan.
+func (c *Client) Policy(ctx context.Context, req PolicyRequest) error {
+	stop, err := c.watchContext(ctx)
+	if err != nil {
+		return err
+	}
+	defer stop()
+	_, err = c.exchange(ctx, Request{RequestID: requestID(req.Sandbox, VerbPolicy), Verb: VerbPolicy, Policy: &req})
 	return err
 }
 

@@ -59,6 +59,7 @@ func respond(req Request, readErr error, answer func(Request) Response) Response
 		VerbAllocate:  req.Allocate != nil,
 		VerbDecline:   req.Decline != nil,
 		VerbHandover:  req.Handover != nil,
+		VerbPolicy:    req.Policy != nil,
 		VerbReport:    req.Report != nil,
 		VerbMigration: req.Migration != nil,
 	}[req.Verb]
@@ -74,8 +75,8 @@ func respond(req Request, readErr error, answer func(Request) Response) Response
 			"planner request has protocol version %d, but this planner supports %s", req.Version, KnownVersions())}
 	case !known:
 		res.Error = &Error{Code: uint(cnierr.Internal), Msg: fmt.Sprintf(
-			"planner request has verb %s, but this planner supports %q, %q, %q, %q, %q, %q and %q (protocol %s)",
-			cnierr.Quote(req.Verb), VerbPlan, VerbApply, VerbAllocate, VerbDecline, VerbHandover, VerbReport, VerbMigration, KnownVersions())}
+			"planner request has verb %s, but this planner supports %q, %q, %q, %q, %q, %q, %q and %q (protocol %s)",
+			cnierr.Quote(req.Verb), VerbPlan, VerbApply, VerbAllocate, VerbDecline, VerbHandover, VerbPolicy, VerbReport, VerbMigration, KnownVersions())}
 	case !hasBody:
 		res.Error = &Error{Code: uint(cnierr.Internal), Msg: fmt.Sprintf("planner request has verb %q and no body %q", req.Verb, req.Verb)}
 	default:

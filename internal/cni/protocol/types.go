@@ -25,6 +25,7 @@ const (
 	VerbAllocate = "allocate" // asks for IP addresses, before the delegates
 	VerbDecline  = "decline"  // says that other hosts use allocated addresses
 	VerbHandover = "handover" // asks for the pod's claimed devices, after the delegates
+	VerbPolicy   = "policy"   // asks for the filters of the recorded attachments, before the delegates
 	VerbReport   = "report"   // says how the ADD went
 	// VerbMigration asks whether a pod still waits for a migrating VM.
 	VerbMigration = "migration"
@@ -42,9 +43,15 @@ type Request struct {
 	Allocate  *AllocateRequest `json:"allocate,omitempty"` // the body of VerbAllocate
 	Decline   *DeclineRequest  `json:"decline,omitempty"`  // the body of VerbDecline
 	Handover  *HandoverRequest `json:"handover,omitempty"` // the body of VerbHandover
+	Policy    *PolicyRequest   `json:"policy,omitempty"`   // the body of VerbPolicy
 	Report    *ReportRequest   `json:"report,omitempty"`   // the body of VerbReport
 
 	Migration *MigrationRequest `json:"migration,omitempty"` // the body of VerbMigration
+}
+
+// PolicyRequest asks the agent to enforce network policies on the attachments in a sandbox's record.
+type PolicyRequest struct {
+	Sandbox plan.Sandbox `json:"sandbox"`
 }
 
 // MigrationRequest is about a pod with a silent interface. It can come after the ADD has ended.
@@ -140,6 +147,8 @@ type Response struct {
 	Plan      *plan.Plan `json:"plan,omitempty"`
 	// Report accompanies Plan and asks for a VerbReport request after the ADD.
 	Report bool `json:"report,omitempty"`
+	// Policy accompanies Plan if policies could select the pod's links, and asks for a VerbPolicy request.
+	Policy bool `json:"policy,omitempty"`
 	// Handover accompanies Plan if the pod has DRA devices, and asks for a VerbHandover request.
 	Handover bool        `json:"handover,omitempty"`
 	Need     []plan.Need `json:"need,omitempty"`

@@ -214,6 +214,11 @@ func (h *Handover) checkRecovered(podUID string) error {
 	return nil
 }
 
+// PodName returns the name that an allocation's link has in its pod.
+func (h *Handover) PodName(row device.Allocation) string {
+	return podName(h.cfg.Managers[row.Manager], row)
+}
+
 func podName(m device.Manager, row device.Allocation) string {
 	if row.Config.PodIfName != "" {
 		return row.Config.PodIfName

@@ -38,6 +38,9 @@ func (h *Host) Close() error { return h.sysfs.Close() }
 // namespace if it cannot switch back.
 const selfNetns = "/proc/thread-self/ns/net"
 
+// Open opens the namespace. If it is gone or its path has been reused, the error is fs.ErrNotExist.
+func (ns Namespace) Open() (*Netns, error) { return open(ns) }
+
 // open opens a namespace and verifies its ID.
 func open(ns Namespace) (*Netns, error) {
 	path := ns.Path

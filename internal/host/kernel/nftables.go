@@ -4,10 +4,7 @@
 package kernel
 
 import (
-	"encoding/binary"
-	"errors"
 	"slices"
-	"syscall"
 
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
@@ -20,13 +17,20 @@ type nftChain struct {
 	hook, priority    uint32
 }
 
+// create encodes the request that creates the chain, unless it exists.
+func (c nftChain) create() []byte {
+	return nftMessage(unix.NFT_MSG_NEWCHAIN, c.family, c.table, stringAttr(unix.NFTA_CHAIN_NAME, c.name), stringAttr(unix.NFTA_CHAIN_TYPE, c.kind),
+		nested(unix.NFTA_CHAIN_HOOK, numberAttr(unix.NFTA_HOOK_HOOKNUM, c.hook), numberAttr(unix.NFTA_HOOK_PRIORITY, c.priority)))
+}
+
 // withRule encodes the requests that create the chain and its only rule.
 func (c nftChain) withRule(expressions ...[]byte) []byte {
-	return slices.Concat(
-		nftMessage(unix.NFT_MSG_NEWCHAIN, c.family, c.table, stringAttr(unix.NFTA_CHAIN_NAME, c.name), stringAttr(unix.NFTA_CHAIN_TYPE, c.kind),
-			nested(unix.NFTA_CHAIN_HOOK, numberAttr(unix.NFTA_HOOK_HOOKNUM, c.hook), numberAttr(unix.NFTA_HOOK_PRIORITY, c.priority))),
-		nftMessage(unix.NFT_MSG_NEWRULE, c.family, c.table, stringAttr(unix.NFTA_RULE_CHAIN, c.name), nested(unix.NFTA_RULE_EXPRESSIONS, expressions...)),
-	)
+	return slices.Concat(c.create(), nftRule(c.family, c.table, c.name, expressions...))
+}
+
+// nftRule encodes the request that appends a rule to a chain.
+func nftRule(family uint8, table, chain string, expressions ...[]byte) []byte {
+	return nftMessage(unix.NFT_MSG_NEWRULE, family, table, stringAttr(unix.NFTA_RULE_CHAIN, chain), nested(unix.NFTA_RULE_EXPRESSIONS, expressions...))
 }
 
 // nftDeleteTable creates the table first, because deleting a missing one would fail the transaction.
@@ -53,37 +57,10 @@ func immediate(register uint32, data []byte) []byte {
 	return expression("immediate", numberAttr(unix.NFTA_IMMEDIATE_DREG, register), nested(unix.NFTA_IMMEDIATE_DATA, data))
 }
 
-// nftCommit applies the messages as one transaction. The kernel does so during the write, and answers
-// only with errors.
-func (n *Netns) nftCommit(messages []byte) error {
-	fd := -1
-	err := n.do(func() (err error) {
-		fd, err = unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_NETFILTER)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	defer unix.Close(fd)
-	header := []byte{unix.AF_UNSPEC, unix.NFNETLINK_V0, 0, unix.NFNL_SUBSYS_NFTABLES}
-	batch := slices.Concat(netlinkMessage(unix.NFNL_MSG_BATCH_BEGIN, 0, header), messages, netlinkMessage(unix.NFNL_MSG_BATCH_END, 0, header))
-	if err := unix.Sendto(fd, batch, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
-		return err
-	}
-	answer := make([]byte, unix.NLMSG_HDRLEN+4) // the rest repeats the request
-	switch _, err := unix.Read(fd, answer); {
-	case errors.Is(err, unix.EAGAIN):
-		return nil
-	case err != nil:
-		return err
-	}
-	return syscall.Errno(-int32(binary.NativeEndian.Uint32(answer[unix.NLMSG_HDRLEN:])))
-}
-
 // nftMessage encodes a request about a table or an object in it. All name the table in attribute 1.
 func nftMessage(kind int, family uint8, table string, attrs ...[]byte) []byte {
-	flags := unix.NLM_F_CREATE
-	if kind == unix.NFT_MSG_DELTABLE {
+	flags := unix.NLM_F_CREATE | unix.NLM_F_APPEND
+	if slices.Contains([]int{unix.NFT_MSG_DELTABLE, unix.NFT_MSG_DELCHAIN, unix.NFT_MSG_DELRULE, unix.NFT_MSG_DELSET}, kind) {
 		flags = 0
 	}
 	body := slices.Concat([]byte{family, unix.NFNETLINK_V0, 0, 0}, stringAttr(unix.NFTA_TABLE_NAME, table), slices.Concat(attrs...))

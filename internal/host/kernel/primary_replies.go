@@ -46,27 +46,17 @@ func (n *Netns) markReplies(link *netlink.LinkAttrs) error {
 	chain := func(name, kind string, hook uint32) nftChain {
 		return nftChain{family: unix.NFPROTO_INET, table: replyFilter, name: name, kind: kind, hook: hook, priority: last}
 	}
-	conntrack := func(key uint32, register int) []byte {
-		return expression("ct", numberAttr(unix.NFTA_CT_KEY, key), numberAttr(register, unix.NFT_REG_1))
-	}
 	index, mark := binary.NativeEndian.AppendUint32(nil, uint32(link.Index)), binary.NativeEndian.AppendUint32(nil, replyMark)
-	label, noLabel := make([]byte, 16), make([]byte, 16)
-	label[replyLabel/8] = 1 << (replyLabel % 8)
 	err := n.nftCommit(slices.Concat(
 		nftDeleteTable(unix.NFPROTO_INET, replyFilter),
 		nftMessage(unix.NFT_MSG_NEWTABLE, unix.NFPROTO_INET, replyFilter),
 		chain("input", "filter", unix.NF_INET_LOCAL_IN).withRule(
 			loadMeta(unix.NFT_META_IIF), compare(unix.NFT_CMP_EQ, index),
-			conntrack(unix.NFT_CT_DIRECTION, unix.NFTA_CT_DREG), compare(unix.NFT_CMP_EQ, []byte{directionOriginal}),
-			immediate(unix.NFT_REG_1, bytesAttr(unix.NFTA_DATA_VALUE, label)), conntrack(unix.NFT_CT_LABELS, unix.NFTA_CT_SREG)),
+			equals(loadConntrack(unix.NFT_CT_DIRECTION), directionOriginal), setLabel(replyLabel)),
 		chain("output", "route", unix.NF_INET_LOCAL_OUT).withRule(
 			loadMeta(unix.NFT_META_OIF), compare(unix.NFT_CMP_NEQ, index),
 			loadMeta(unix.NFT_META_MARK), compare(unix.NFT_CMP_EQ, make([]byte, len(mark))),
-			conntrack(unix.NFT_CT_LABELS, unix.NFTA_CT_DREG),
-			expression("bitwise", numberAttr(unix.NFTA_BITWISE_SREG, unix.NFT_REG_1), numberAttr(unix.NFTA_BITWISE_DREG, unix.NFT_REG_1),
-				numberAttr(unix.NFTA_BITWISE_LEN, uint32(len(label))), nested(unix.NFTA_BITWISE_MASK, bytesAttr(unix.NFTA_DATA_VALUE, label)),
-				nested(unix.NFTA_BITWISE_XOR, bytesAttr(unix.NFTA_DATA_VALUE, noLabel))),
-			compare(unix.NFT_CMP_NEQ, noLabel),
+			hasBits(loadConntrack(unix.NFT_CT_LABELS), labelBits(replyLabel)),
 			immediate(unix.NFT_REG_1, bytesAttr(unix.NFTA_DATA_VALUE, mark)),
 			expression("meta", numberAttr(unix.NFTA_META_KEY, unix.NFT_META_MARK), numberAttr(unix.NFTA_META_SREG, unix.NFT_REG_1))),
 		chain("postrouting", "filter", unix.NF_INET_POST_ROUTING).withRule(

@@ -41,6 +41,8 @@ type Config struct {
 	UserAgent  string // "" = weft-agent
 	// Outline optionally summarizes the configuration of a NAD that is too large to cache.
 	Outline func(config string) string
+	// Policies fills in Pod.Policy.
+	Policies bool
 }
 
 // Ref identifies a pod.
@@ -79,7 +81,7 @@ func New(cfg Config, log *slog.Logger) (*Cluster, error) {
 	c.pods = watch.New(c.api, watch.Config[*corev1.Pod, Pod]{
 		What: "pods of this node", Kind: corev1.SchemeGroupVersion.WithKind("Pod"), Resource: "pods",
 		Object: &corev1.Pod{}, List: &corev1.PodList{}, Fields: fields.OneTermEqualSelector("spec.nodeName", cfg.NodeName).String(),
-		Trim: trimPod, Changed: c.podChanged, Recovered: c.reconnected,
+		Trim: func(p *corev1.Pod) *Pod { return cachedPod(p, cfg.Policies) }, Changed: c.podChanged, Recovered: c.reconnected,
 	}, log)
 	nads := trimmer{cfg.Outline}.config()
 	nads.Changed = c.nadChanged

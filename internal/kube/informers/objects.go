@@ -17,6 +17,7 @@ import (
 
 	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/kube/watch"
+	"github.com/weftnet/weft/internal/policy"
 	"github.com/weftnet/weft/internal/rule"
 	"github.com/weftnet/weft/internal/tenant"
 )
@@ -38,6 +39,8 @@ type Pod struct {
 	// Claims is the pod as JSON, reduced to its name, node, resource claims and their statuses. It is
 	// nil for a pod without claims.
 	Claims []byte
+	// Policy is what network policies read. It is set only in the cache, with Config.Policies.
+	Policy *policy.Pod
 
 	annotated bool // metadata.annotations is not empty
 }
@@ -117,6 +120,14 @@ func pick(all map[string]string, keys ...string) map[string]string {
 		}
 	}
 	return picked
+}
+
+func cachedPod(p *corev1.Pod, policies bool) *Pod {
+	row := trimPod(p)
+	if policies {
+		row.Policy = policy.PodOf(p)
+	}
+	return row
 }
 
 func trimPod(p *corev1.Pod) *Pod {

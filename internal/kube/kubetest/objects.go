@@ -50,7 +50,7 @@ func (s *Server) Put(o map[string]any) {
 	if meta == nil || kind == "" {
 		s.tb.Fatalf("object without kind or metadata: %v", o)
 	}
-	if meta["namespace"] == nil && kind != "ResourceSlice" && kind != "AddressLease" && !strings.HasPrefix(kind, "CiliumNetworkDriver") {
+	if meta["namespace"] == nil && kind != "ResourceSlice" && kind != "AddressLease" && kind != "Namespace" && !strings.HasPrefix(kind, "CiliumNetworkDriver") {
 		meta["namespace"] = "default"
 	}
 	if o["apiVersion"] == nil {
@@ -94,6 +94,8 @@ func plural(kind string) string {
 	switch kind {
 	case "NetworkAttachmentDefinition": // its plural has hyphens
 		return "network-attachment-definitions"
+	case "MultiNetworkPolicy":
+		return "multi-networkpolicies"
 	default:
 		return strings.ToLower(kind) + "s"
 	}

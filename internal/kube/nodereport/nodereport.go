@@ -50,6 +50,8 @@ type Report struct {
 	// IPAM lists the values of ipam.type that the agent serves, and IPAMOrder is its ipam.order.
 	IPAM      []string `json:"ipam,omitempty"`
 	IPAMOrder string   `json:"ipamOrder,omitempty"`
+	// Policy is set if the agent enforces MultiNetworkPolicies.
+	Policy bool `json:"policy,omitempty"`
 	// Links has the link that each value of the host-link annotation selects on the node, or "" for none.
 	// It is nil if that is unknown. Read it with HostLink.
 	Links map[string]string `json:"links,omitzero"`

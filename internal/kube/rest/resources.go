@@ -89,3 +89,8 @@ func VMIs() Resource {
 func VMIReports() Resource {
 	return NewResource("VMINetworkReport", "weftnet.github.io/v1alpha1", "vminetworkreports")
 }
+
+// Policies are the MultiNetworkPolicies.
+func Policies() Resource {
+	return NewResource("MultiNetworkPolicy", "k8s.cni.cncf.io/v1beta1", "multi-networkpolicies")
+}

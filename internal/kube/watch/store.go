@@ -11,6 +11,8 @@ import (
 	"unique"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/resourceversion"
 	"k8s.io/client-go/tools/cache"
@@ -104,6 +106,12 @@ type trimmed[T any] struct {
 	metav1.ObjectMeta
 	row *T
 }
+
+// GetObjectKind implements runtime.Object.
+func (*trimmed[T]) GetObjectKind() schema.ObjectKind { return schema.EmptyObjectKind }
+
+// DeepCopyObject implements runtime.Object. Nothing modifies a trimmed object.
+func (t *trimmed[T]) DeepCopyObject() runtime.Object { return t }
 
 // trim converts an O or a *trimmed[T]. The Reflector passes no other type.
 func (s *store[O, T]) trim(o any) (types.NamespacedName, entry[T]) {

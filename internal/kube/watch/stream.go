@@ -10,6 +10,8 @@ import (
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metainternal "k8s.io/apimachinery/pkg/apis/meta/internalversion"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	utilnet "k8s.io/apimachinery/pkg/util/net"
@@ -19,16 +21,34 @@ import (
 
 func (c *Cache[O, T]) request(o metav1.ListOptions) *clientrest.Request {
 	o.LabelSelector, o.FieldSelector = c.cfg.Labels, c.cfg.Fields
-	return c.Client.Get().Resource(c.cfg.Resource).SpecificallyVersionedParams(&o, metav1.ParameterCodec, metav1.Unversioned).MaxRetries(0)
+	return c.Client.Get().NamespaceIfScoped(c.cfg.Namespace, c.cfg.Namespace != "").Resource(c.cfg.Resource).
+		SpecificallyVersionedParams(&o, metav1.ParameterCodec, metav1.Unversioned).MaxRetries(0)
 }
 
 func (c *Cache[O, T]) list(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timing.List)
 	defer cancel()
+	if c.cfg.Page > 0 { // a server ignores the limit for the resourceVersion 0
+		o.Limit, o.ResourceVersion, o.ResourceVersionMatch = c.cfg.Page, "", ""
+	}
 	list := c.cfg.List.DeepCopyObject()
 	err := c.request(o).Do(ctx).Into(list)
 	c.record(ctx, "list", err)
-	return list, err
+	if err != nil || c.cfg.Page == 0 {
+		return list, err
+	}
+	return c.trimPage(list)
+}
+
+// trimPage trims the objects of a page, which the Reflector keeps until it has the last one.
+func (c *Cache[O, T]) trimPage(list runtime.Object) (runtime.Object, error) {
+	page, trim := &metainternal.List{}, c.store.Transformer()
+	page.ResourceVersion, page.Continue = list.(metav1.ListInterface).GetResourceVersion(), list.(metav1.ListInterface).GetContinue()
+	return page, meta.EachListItem(list, func(o runtime.Object) error {
+		row, err := trim(o)
+		page.Items = append(page.Items, row.(*trimmed[T]))
+		return err
+	})
 }
 
 // watch starts a watch for the Reflector. If a streamed list fails, the Reflector falls back to list.

@@ -55,6 +55,9 @@ type Config[O Object, T any] struct {
 	Object         O      // an empty object
 	List           runtime.Object
 	Labels, Fields string // selectors
+	Namespace      string // "" for all
+	// Page, if set, limits the untrimmed objects in memory when the server cannot stream a list.
+	Page int64
 	// Trim returns the part of an object to cache. It is required.
 	Trim   func(O) *T
 	Budget Budget[T]

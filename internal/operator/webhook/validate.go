@@ -21,6 +21,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/validate"
 	dravalidate "github.com/weftnet/weft/internal/dra/validate"
+	"github.com/weftnet/weft/internal/policy"
 	"github.com/weftnet/weft/internal/rule"
 )
 
@@ -70,6 +71,8 @@ func (k Kinds) check(req *admissionv1.AdmissionRequest, now, before object) []ru
 	switch group, kind := req.Kind.Group, req.Kind.Kind; {
 	case group == "k8s.cni.cncf.io" && kind == "NetworkAttachmentDefinition":
 		return network(namespace, now, before)
+	case group == "k8s.cni.cncf.io" && kind == policy.Kind:
+		return networkPolicy(namespace, now, before)
 	case group == "" && kind == "Pod" && k.Pods:
 		return pod(namespace, now, before)
 	case same(now.Spec, before.Spec):
@@ -135,6 +138,15 @@ func network(namespace string, now, before object) []rule.Finding {
 		found = slices.DeleteFunc(found, func(f rule.Finding) bool { return slices.Contains(known, f) })
 	}
 	return found
+}
+
+// networkPolicy validates a MultiNetworkPolicy, unless its spec and networks are unchanged.
+func networkPolicy(namespace string, now, before object) []rule.Finding {
+	if same(now.Spec, before.Spec) && now.Metadata.Annotations[policy.ForAnnotation] == before.Metadata.Annotations[policy.ForAnnotation] {
+		return nil
+	}
+	now.Metadata.Namespace = namespace
+	return policy.Parse(&policy.Object{ObjectMeta: now.Metadata, Spec: now.Spec}).Findings
 }
 
 // pod validates the annotations that changed.

@@ -47,6 +47,11 @@ const (
 	badPod   = `{metadata: {name: p, annotations: {k8s.v1.cni.cncf.io/networks: 'a, b/c/d'}}}`
 )
 
+const (
+	policies  = "k8s.cni.cncf.io/MultiNetworkPolicy"
+	badPolicy = `{metadata: {name: p, annotations: {k8s.v1.cni.cncf.io/policy-for: lan}}, spec: {ingress: [{ports: [{port: 0}]}]}}`
+)
+
 func TestValidate(t *testing.T) {
 	for _, c := range []struct {
 		name, kind, now, before string
@@ -86,6 +91,12 @@ func TestValidate(t *testing.T) {
 			name: "T-65: a selector that cannot be read", kind: cluster, now: `{metadata: {name: a}, spec: {spec: {}, nodeSelector: {matchExpressions: [{key: a, operator: Foo}]}}}`,
 			errs: []string{`spec.nodeSelector.matchExpressions[0].operator: Invalid value: "Foo"`},
 		},
+
+		{name: "a policy", kind: policies, now: strings.Replace(badPolicy, "port: 0", "port: 80", 1)},
+		{name: "a policy with a bad port", kind: policies, now: badPolicy, errs: []string{"spec.ingress[0].ports[0]: port 0 is not"}},
+		{name: "a policy without networks", kind: policies, now: `{metadata: {name: p}, spec: {podSelector: {}}}`, warnings: 1},
+		{name: "a bad policy's labels", kind: policies, now: strings.Replace(badPolicy, "name: p", "name: p, labels: {a: b}", 1), before: badPolicy},
+		{name: "a bad policy's networks", kind: policies, now: strings.Replace(badPolicy, "lan", "san", 1), before: badPolicy, errs: []string{"spec.ingress[0].ports[0]: "}},
 
 		{name: "a pod", kind: pods, now: `{metadata: {name: p, annotations: {k8s.v1.cni.cncf.io/networks: 'a, b/c@data'}}}`},
 		{name: "a pod without a name yet", kind: pods, now: `{metadata: {generateName: p-, annotations: {k8s.v1.cni.cncf.io/networks: a}}}`},

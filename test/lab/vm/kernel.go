@@ -84,6 +84,9 @@ func modules(dir string, names []string) ([]module, error) {
 		all = append(all, m)
 		return nil
 	}
+	if files["nft_objref"] != "" && slices.Contains(names, "nf_tables") { // newer kernels have it in nf_tables
+		names = append(slices.Clip(names), "nft_objref")
+	}
 	for _, name := range names {
 		if err := add(name); err != nil {
 			return nil, err

@@ -60,6 +60,9 @@ data:
     #  order: random
     #  probe: false
     #  takeOverWhereabouts: false
+    # The component deploy/policy enables network policies and grants their privileges.
+    #policy:
+    #  enabled: false
     # Requires the component deploy/vmi; see docs/guides/kubevirt.md.
     #vmi:
     #  mode: disabled

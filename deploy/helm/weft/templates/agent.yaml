@@ -58,14 +58,21 @@
 {{- if .Values.networkDriver.enabled }}
   {{- $capabilities := $container.securityContext.capabilities }}
   {{- $_ := set $capabilities "add" (concat $capabilities.add (list "NET_ADMIN" "NET_RAW" "SYS_ADMIN")) }}
+  {{- $path := .Values.directories.sysfs }}
+  {{- include "weft.merge" (dict "into" $pod "field" "volumes" "key" "name" "items" (list (dict "name" "sysfs" "hostPath" (dict "path" $path "type" "Directory")))) }}
+  {{- include "weft.merge" (dict "into" $container "field" "volumeMounts" "key" "name" "items" (list (dict "name" "sysfs" "mountPath" $path))) }}
+{{- end }}
+{{- if (.Values.policy).enabled }}
+  {{- include "weft.patch" (dict "onto" $agent "patch" (include "weft.file" (list . "policy/daemonset.yaml") | fromYaml)) }}
+  {{- $capabilities := $container.securityContext.capabilities }}
+  {{- $_ := set $capabilities "add" (concat $capabilities.add (list "NET_ADMIN" "SYS_ADMIN")) }}
+{{- end }}
+{{- if or .Values.networkDriver.enabled (.Values.policy).enabled }}
   {{- with .Values.directories.netns }}
     {{- $_ := set $pod "volumes" (append $pod.volumes (dict "name" "runtime-netns" "hostPath" (dict "path" . "type" "DirectoryOrCreate"))) }}
     {{- $mount := dict "name" "runtime-netns" "mountPath" . "readOnly" true "mountPropagation" "HostToContainer" }}
     {{- include "weft.merge" (dict "into" $container "field" "volumeMounts" "key" "mountPath" "items" (list $mount)) }}
   {{- end }}
-  {{- $path := .Values.directories.sysfs }}
-  {{- include "weft.merge" (dict "into" $pod "field" "volumes" "key" "name" "items" (list (dict "name" "sysfs" "hostPath" (dict "path" $path "type" "Directory")))) }}
-  {{- include "weft.merge" (dict "into" $container "field" "volumeMounts" "key" "name" "items" (list (dict "name" "sysfs" "mountPath" $path))) }}
 {{- end }}
 {{- if ne .Values.vmi.mode "disabled" }}
   {{- include "weft.patch" (dict "onto" $agent "patch" (include "weft.file" (list . "vmi/daemonset.yaml") | fromYaml)) }}

@@ -64,6 +64,11 @@
       {{- $_ := set $object "webhooks" (append $object.webhooks .value) }}
     {{- end }}
   {{- end }}
+  {{- if and (eq $object.kind "ValidatingWebhookConfiguration") ($.Values.policy).enabled }}
+    {{- range include "weft.file" (list $ "policy/webhook.yaml") | fromYamlArray }}
+      {{- $_ := set $object "webhooks" (append $object.webhooks .value) }}
+    {{- end }}
+  {{- end }}
 {{ toYaml $object }}
 {{- end }}
 {{- end }}

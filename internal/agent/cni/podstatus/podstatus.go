@@ -104,6 +104,8 @@ type Options struct {
 	Claims        Claims      // optional
 	// Lost, if set, returns why a sandbox has lost an interface, or "". A lost interface has no entry.
 	Lost func(s *recordwatch.Sandbox, ifName string) string
+	// Claimed, if set, returns further entries for the sandbox's claimed links.
+	Claimed func(s *recordwatch.Sandbox) ([]protocol.ReportAttachment, error)
 }
 
 // Claims describes the devices of the agent's own DRA driver, for which no device plugin writes a file.
@@ -342,6 +344,13 @@ func (r *Reconciler) status(s *recordwatch.Sandbox, gone []report.Name) (*report
 			Network: a.Network, IfName: a.IfName, Default: a.Default, CNIVersion: a.Conf.CNIVersion,
 			Result: a.Result, DeviceInfo: info,
 		})
+	}
+	if r.opts.Claimed != nil {
+		claimed, err := r.opts.Claimed(s)
+		if err != nil {
+			return nil, nil, err
+		}
+		attached = append(attached, claimed...)
 	}
 	status, err := report.StatusOf(attached, former...)
 	if err != nil {

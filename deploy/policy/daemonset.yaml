@@ -1,0 +1,23 @@
+# Copyright The Weft Authors.
+# SPDX-License-Identifier: Apache-2.0
+
+# Patch for ../daemonset.yaml.
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: weft-agent
+  namespace: kube-system
+spec:
+  template:
+    spec:
+      containers:
+        - name: agent
+          env:
+            - {name: WEFT_POLICY, value: "true"}
+          volumeMounts:
+            # Propagation makes new pods' namespaces visible. Runtimes use either path.
+            - {name: namespaces, mountPath: /var/run/netns, readOnly: true, mountPropagation: HostToContainer}
+            - {name: namespaces, mountPath: /run/netns, readOnly: true, mountPropagation: HostToContainer}
+      volumes:
+        - name: namespaces
+          hostPath: {path: /var/run/netns, type: DirectoryOrCreate}

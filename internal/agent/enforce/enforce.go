@@ -1,0 +1,206 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+// Package enforce keeps the filters of the node's pods in line with MultiNetworkPolicies.
+//
+// Invariants:
+//   - A filter is written only from complete caches, and never from an older view than the one before.
+//     Otherwise the pod keeps its rules.
+//   - A namespace occupies at most one worker, and an ADD waits for no other pod.
+//   - A pod that no policy selects gets no table.
+package enforce
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"k8s.io/client-go/util/workqueue"
+
+	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
+	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/kube/informers"
+	"github.com/weftnet/weft/internal/policy"
+	"github.com/weftnet/weft/internal/wake"
+)
+
+const (
+	workers = 4
+	// batchTime collects related changes into one update.
+	batchTime = 20 * time.Millisecond
+	// checkEvery is how soon rules return after a pod has changed its nftables.
+	checkEvery = 30 * time.Second
+	// cacheWait is how long an ADD waits for the policies, its pod and its peers.
+	cacheWait = 5 * time.Second
+)
+
+// Event reasons.
+const (
+	ReasonNotEnforced = "PolicyNotEnforced" // on a pod
+	ReasonInvalid     = "InvalidPolicy"     // on a policy, or on a pod whose rules exceed the limits
+)
+
+// errWaiting means that the filter's inputs are incomplete.
+var errWaiting = errors.New("the agent is waiting for data")
+
+// Options are the parts of the agent that the Enforcer uses.
+type Options struct {
+	Cluster *informers.Cluster // with Config.Policies
+	Records *recordwatch.Observer
+	// Claimed returns the claimed links of a sandbox that belong to a network.
+	Claimed func(*recordwatch.Sandbox) ([]Link, error)
+}
+
+// Enforcer writes the filters. It is safe for concurrent use.
+type Enforcer struct {
+	Options
+	log     *slog.Logger
+	caches  *caches
+	queue   workqueue.TypedRateLimitingInterface[string] // of namespaces
+	started time.Time
+	round   atomic.Int64 // counts checkEvery
+
+	mu     sync.Mutex
+	tables map[journal.Key]*table
+
+	counting sync.Mutex // guards totals and each table's counted
+	totals   map[string][2]uint64
+}
+
+// New returns an Enforcer without contacting the API server. Call it before the cluster and the records run.
+func New(o Options, log *slog.Logger) *Enforcer {
+	e := &Enforcer{Options: o, log: log, started: time.Now(), tables: map[journal.Key]*table{}}
+	e.queue = workqueue.NewTypedRateLimitingQueue(workqueue.NewTypedItemExponentialFailureRateLimiter[string](5*batchTime, checkEvery))
+	e.caches = newCaches(o.Cluster.API(), e.wake, e.wakeAll, log)
+	o.Cluster.NotifyPods(func(pod informers.Ref) { e.wake(pod.Namespace) })
+	o.Records.Notify(func(uid string) {
+		for _, s := range o.Records.ByPod(uid) {
+			if s.Finished { // an ADD in progress calls Ensure
+				e.wake(s.PodNamespace)
+			}
+		}
+	})
+	return e
+}
+
+func (e *Enforcer) wake(namespace string) { e.queue.AddAfter(namespace, batchTime) }
+
+func (e *Enforcer) wakeAll() {
+	woken := map[string]bool{}
+	for _, s := range e.Records.Sandboxes() {
+		if !woken[s.PodNamespace] {
+			woken[s.PodNamespace] = true
+			e.wake(s.PodNamespace)
+		}
+	}
+}
+
+// Run updates the filters until ctx ends. They stay in force afterwards.
+func (e *Enforcer) Run(ctx context.Context) error {
+	var group sync.WaitGroup
+	defer group.Wait()
+	defer e.queue.ShutDown()
+	group.Go(func() { e.caches.run(ctx) })
+	for _, synced := range e.inputs() {
+		select {
+		case <-synced:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+	for range workers {
+		group.Go(e.work)
+	}
+	for e.wakeAll(); wake.Pause(ctx, checkEvery); e.wakeAll() {
+		e.round.Add(1)
+		e.forgetEnded()
+		e.caches.stopIdle()
+	}
+	return nil
+}
+
+func (e *Enforcer) inputs() []<-chan struct{} {
+	return []<-chan struct{}{e.Records.Synced(), e.Cluster.Synced(), e.caches.policies.Synced(), e.caches.namespaces.Synced()}
+}
+
+// Err returns why pods cannot get their filters, or nil.
+func (e *Enforcer) Err() error {
+	err := cmp.Or(e.caches.policies.SyncError(), e.caches.namespaces.SyncError())
+	if err == nil && slices.ContainsFunc(e.inputs(), func(synced <-chan struct{}) bool { return !wake.Closed(synced) }) {
+		return errors.New("the agent has not listed the node's pods yet")
+	}
+	return err
+}
+
+func (e *Enforcer) work() {
+	for namespace, stopped := e.queue.Get(); !stopped; namespace, stopped = e.queue.Get() {
+		if e.updateNamespace(namespace) {
+			e.queue.Forget(namespace)
+		} else {
+			e.queue.AddRateLimited(namespace)
+		}
+		e.queue.Done(namespace)
+	}
+}
+
+// updateNamespace updates the filters of a namespace's pods, and reports whether none needs a retry.
+func (e *Enforcer) updateNamespace(namespace string) (done bool) {
+	v, done := e.caches.view(namespace), true
+	for _, s := range e.Records.Sandboxes() {
+		if s.PodNamespace != namespace || e.queue.ShuttingDown() {
+			continue
+		}
+		switch err := e.update(v, s.Key); {
+		case err == nil, errors.Is(err, errNoPod): // the pod's arrival in the cache wakes the namespace
+		case errors.Is(err, errWaiting):
+			done = false
+		default:
+			done = done && errors.Is(err, errUnfiltered)
+			e.reportFailure(s.Key, err)
+		}
+	}
+	return done
+}
+
+// Ensure returns once the filters are in force for all attachments in a record, including planned ones.
+func (e *Enforcer) Ensure(ctx context.Context, key journal.Key) error {
+	s, err := e.Records.Refresh(ctx, key)
+	if err != nil || s == nil {
+		return cmp.Or(err, fmt.Errorf("the agent has no record %s; its stateDir must be that of weft-cni", key))
+	}
+	ctx, cancel := context.WithTimeout(ctx, cacheWait)
+	defer cancel()
+	for backoff := (wake.Backoff{Min: time.Millisecond, Max: batchTime}); ; {
+		if err = e.Err(); err == nil {
+			if err = e.update(e.caches.view(s.PodNamespace), key); !errors.Is(err, errWaiting) {
+				return err
+			}
+		}
+		if !backoff.Wait(ctx) {
+			return err
+		}
+	}
+}
+
+// Admit returns an error if a sandbox must not get links on the networks. Only a sandbox with a record has a
+// filter, and a runtime can start one without Weft while the CNI configuration is not published.
+func (e *Enforcer) Admit(ctx context.Context, podUID, sandboxID string, networks []string) error {
+	wake.AwaitClosed(ctx, e.Records.Synced(), time.Second)
+	if slices.ContainsFunc(e.Records.ByPod(podUID), func(s *recordwatch.Sandbox) bool { return s.Body.Sandbox.ContainerID == sandboxID }) {
+		return nil
+	}
+	pod, known := e.Cluster.PodByUID(podUID)
+	if err := e.Err(); err != nil || !known {
+		return fmt.Errorf("check the pod's %s objects: %w", policy.Kind, cmp.Or(err, errNoPod))
+	}
+	if selecting := e.caches.view(pod.Namespace).Selecting(pod.Policy, networks); len(selecting) > 0 {
+		return fmt.Errorf("%s selects the pod, which started without weft-cni and so has no filter; recreate the pod", selecting[0].Object())
+	}
+	return nil
+}

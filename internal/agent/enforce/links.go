@@ -1,0 +1,118 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package enforce
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
+	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/record"
+	"github.com/weftnet/weft/internal/cni/results"
+	"github.com/weftnet/weft/internal/facts"
+	"github.com/weftnet/weft/internal/host/kernel"
+)
+
+// Link is a pod's link on a network.
+type Link struct{ Name, Network string }
+
+// link is a Link that policies can govern. A claimed device that a NAD attaches has two networks.
+type link struct {
+	name       string
+	networks   []string
+	attachment *record.Attachment // nil for a link that the network driver moves
+}
+
+// Governs reports whether policies apply to an attachment.
+func Governs(a *plan.Attachment) bool {
+	return facts.IsNAD(a.Network) && !a.Auxiliary && !slices.ContainsFunc(a.Conf.Plugins, func(p netconf.Plugin) bool { return p.Traits().OwnPolicies })
+}
+
+// linksOf returns the links of a sandbox, including those that are only planned.
+func (e *Enforcer) linksOf(s *recordwatch.Sandbox) (all []link, _ error) {
+	index := func(name string) int { return slices.IndexFunc(all, func(l link) bool { return l.name == name }) }
+	// A hot-plug can give a link's name to another network, which owns it once the first is gone.
+	for _, pending := range []bool{true, false} {
+		for i := range s.Attachments {
+			if a := &s.Attachments[i]; a.Pending() == pending && !a.Undone && Governs(&a.Attachment) && index(a.IfName) < 0 {
+				all = append(all, link{a.IfName, []string{a.Network}, a})
+			}
+		}
+	}
+	for _, l := range all { // a plugin can create further links, or choose its own name
+		for _, name := range resultNames(l.attachment) {
+			if !slices.ContainsFunc(s.Attachments, func(a record.Attachment) bool { return a.IfName == name && !a.Undone }) && index(name) < 0 {
+				all = append(all, link{name, l.networks, l.attachment})
+			}
+		}
+	}
+	claimed, err := e.Claimed(s)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", errWaiting, err)
+	}
+	for _, c := range claimed {
+		if i := index(c.Name); i >= 0 {
+			all[i].networks = slices.Concat(all[i].networks, []string{c.Network})
+		} else {
+			all = append(all, link{name: c.Name, networks: []string{c.Network}})
+		}
+	}
+	return all, nil
+}
+
+// resultNames returns the pod's links in an attachment's result.
+func resultNames(a *record.Attachment) (names []string) {
+	r, err := results.Parse(a.Result, a.Conf.CNIVersion)
+	if err != nil {
+		return nil // there is no result yet
+	}
+	for _, i := range r.Current.Interfaces {
+		if i.Sandbox != "" && i.Name != "" && len(i.Name) <= maxLinkName {
+			names = append(names, i.Name)
+		}
+	}
+	return names
+}
+
+const maxLinkName = 15
+
+// errUnfiltered means that a link's packets do not pass the pod's nftables.
+var errUnfiltered = errors.New("its traffic bypasses the pod's kernel, as with VFIO, macvtap and userspace networks; exclude the pod or the network from the policy")
+
+// bypasses reports whether a finished attachment has no link that a filter can see.
+func bypasses(s *recordwatch.Sandbox, a *record.Attachment) bool {
+	isTap := func(kind string) bool { return kind == "macvtap" || kind == "ipvtap" }
+	switch {
+	case a == nil || !a.Done:
+		return false
+	case a.Link != nil:
+		return isTap(a.Link.Kind)
+	}
+	ns, err := openNetns(s) // the link has another name, or the record is from Multus or an older release
+	if err != nil {
+		return false // writing the filter reports it
+	}
+	defer ns.Close()
+	return !slices.ContainsFunc(append(resultNames(a), a.IfName, facts.BridgedName(a.IfName)), func(name string) bool {
+		id, err := ns.Identify(name)
+		return err == nil && !isTap(id.Kind)
+	})
+}
+
+// openNetns opens a sandbox's network namespace, unless its path has been reused.
+func openNetns(s *recordwatch.Sandbox) (*kernel.Netns, error) {
+	ns, device := kernel.Namespace{Path: s.Body.Sandbox.Netns}, uint64(0)
+	if ns.Path == "" { // which would mean the host's
+		return nil, errors.New("the sandbox has no network namespace")
+	}
+	_, _ = fmt.Sscanf(s.Body.NetnsID, "%d:%d", &device, &ns.ID) // 0 is not checked
+	n, err := ns.Open()
+	if err != nil {
+		return nil, fmt.Errorf("%w; the agent needs the Helm value policy.enabled, and directories.netns if the runtime does not use /var/run/netns", err)
+	}
+	return n, nil
+}

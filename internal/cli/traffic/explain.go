@@ -1,0 +1,172 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package traffic
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/weftnet/weft/internal/cli"
+	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/host/filter"
+	"github.com/weftnet/weft/internal/policy"
+)
+
+// End is one end of a connection. A question sets either Pod or Address.
+type End struct {
+	Pod     string     `json:"pod,omitempty"` // namespace/name
+	Network string     `json:"network,omitempty"`
+	Address netip.Addr `json:"address,omitzero"` // zero if it is unknown
+	// Verdict is nil for an address that is not a pod's.
+	Verdict *policy.Verdict `json:"verdict,omitempty"`
+
+	judged netip.Addr // Address, or a substitute
+}
+
+func (e End) String() string {
+	if e.Pod == "" || !e.Address.IsValid() {
+		return cmp.Or(e.Pod, e.Address.String())
+	}
+	return fmt.Sprintf("%s (%s)", e.Pod, e.Address)
+}
+
+// Path is a connection on one network and IP family.
+type Path struct {
+	Allowed bool `json:"allowed"`
+	From    End  `json:"from"`
+	To      End  `json:"to"`
+}
+
+// Explanation is the output of explain traffic.
+type Explanation struct {
+	Allowed bool     `json:"allowed"` // on every path
+	Paths   []Path   `json:"paths"`
+	Unseen  []string `json:"unseen"`
+}
+
+// Explain judges a connection from the first end to the second. network is a NAD's namespace/name, or "" for all.
+func (o *Objects) Explain(ends [2]End, network string, port filter.Port) (*Explanation, error) {
+	var links [2][]End
+	for i, end := range ends {
+		if links[i] = o.linksOf(end, byte(i)); len(links[i]) == 0 {
+			return nil, o.noLinks(end)
+		}
+	}
+	if links[0][0].Pod == links[1][0].Pod {
+		return nil, cli.Usagef("the ends must be two pods, or a pod and another host")
+	}
+	e, w := &Explanation{Allowed: true, Paths: connect(links, network), Unseen: append([]string{}, o.unseen...)}, o.World()
+	if len(e.Paths) == 0 {
+		return nil, fmt.Errorf("%s and %s do not share %s with a common IP family", ends[0], ends[1], cmp.Or(network, "a secondary network"))
+	}
+	for i := range e.Paths {
+		p := &e.Paths[i]
+		leaves, arrives := e.judge(w, o.Pods[p.From.Pod], &p.From, p.To, filter.Egress, port), e.judge(w, o.Pods[p.To.Pod], &p.To, p.From, filter.Ingress, port)
+		p.Allowed = leaves && arrives
+		e.Allowed = e.Allowed && p.Allowed
+	}
+	return e, nil
+}
+
+func (o *Objects) noLinks(end End) error {
+	if o.Pods[end.Pod] == nil {
+		return fmt.Errorf("pod %s: the manifests do not define it; a Deployment's pod is named deployment.NAME", end.Pod)
+	}
+	return fmt.Errorf("pod %s has no secondary network", end.Pod)
+}
+
+// linksOf returns an end's addresses. It gives a pod without any two substitutes that end in host.
+func (o *Objects) linksOf(end End, host byte) (all []End) {
+	for _, name := range slices.Sorted(maps.Keys(o.Pods)) {
+		for _, a := range o.Pods[name].Addresses {
+			if name == end.Pod || a.IP == end.Address {
+				all = append(all, End{Pod: name, Network: a.Network, Address: a.IP, judged: a.IP})
+			}
+		}
+	}
+	pod := o.Pods[end.Pod]
+	if pod == nil {
+		if end.Pod == "" && len(all) == 0 {
+			return []End{{Address: end.Address, judged: end.Address}}
+		}
+		return all
+	}
+	for _, network := range pod.networks {
+		if slices.ContainsFunc(all, func(e End) bool { return e.Network == network }) {
+			continue
+		}
+		for _, reserved := range []netip.Addr{netip.AddrFrom4([4]byte{0: 240, 3: host}), netip.AddrFrom16([16]byte{0: 1, 15: host})} {
+			all = append(all, End{Pod: end.Pod, Network: network, judged: reserved})
+			if !pod.attached { // it will have an address that selectors match
+				pod.Addresses = append(pod.Addresses, policy.Address{Network: network, IP: reserved})
+			}
+		}
+	}
+	return all
+}
+
+// connect pairs the addresses of each common network. Without one, the NADs may still be on the same segment.
+func connect(links [2][]End, network string) (paths []Path) {
+	for _, from := range links[0] {
+		for _, to := range links[1] {
+			known := from.Address.IsValid() || to.Address.IsValid()
+			if from.judged.Is4() == to.judged.Is4() && (known || from.judged.Is4()) && (network == "" || from.Network == network || to.Network == network) {
+				paths = append(paths, Path{From: from, To: to})
+			}
+		}
+	}
+	same := func(p Path) bool { return p.From.Network == p.To.Network }
+	if slices.ContainsFunc(paths, same) {
+		return slices.DeleteFunc(paths, func(p Path) bool { return !same(p) })
+	}
+	return paths
+}
+
+// judge sets the verdict of one end, and reports whether that end allows the connection.
+func (e *Explanation) judge(w *policy.World, pod *Pod, own *End, peer End, d filter.Direction, port filter.Port) bool {
+	if pod == nil {
+		return true
+	}
+	own.Verdict = new(w.Judge(pod.Pod, own.Network, d, peer.judged, port))
+	if note := fmt.Sprintf("the ipBlock rules of %s, because the address of %s is unknown; pass that address instead", own.Pod, peer.Pod); own.Verdict.ByAddress &&
+		!peer.Address.IsValid() && !slices.Contains(e.Unseen, note) {
+		e.Unseen = append(e.Unseen, note)
+	}
+	return own.Verdict.Allowed
+}
+
+// WriteTable prints each path with the verdicts of its ends.
+func (e *Explanation) WriteTable(w io.Writer) error {
+	page := output.Page{W: w}
+	for _, p := range e.Paths {
+		networks := slices.Compact(slices.DeleteFunc([]string{p.From.Network, p.To.Network}, func(n string) bool { return n == "" }))
+		page.Line("%s -> %s on %s: %s", p.From, p.To, strings.Join(networks, " and "), map[bool]string{true: "allowed", false: "DENIED"}[p.Allowed])
+		writeVerdict(&page, "egress from "+p.From.Pod, p.From.Verdict)
+		writeVerdict(&page, "ingress to "+p.To.Pod, p.To.Verdict)
+	}
+	for _, text := range e.Unseen {
+		page.Line("Not checked: %s", text)
+	}
+	return page.Err
+}
+
+func writeVerdict(page *output.Page, end string, v *policy.Verdict) {
+	switch {
+	case v == nil:
+	case v.Rule != "":
+		page.Line("  %s: allowed by %s", end, v.Rule)
+	case v.Allowed:
+		page.Line("  %s: allowed, because no policy isolates it", end)
+	default:
+		page.Line("  %s: denied, because it is isolated by %s", end, strings.Join(v.Policies, ", "))
+		for _, miss := range v.Misses {
+			page.Line("    %s: %s", miss.Rule, miss.Why)
+		}
+	}
+}

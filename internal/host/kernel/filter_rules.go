@@ -1,0 +1,211 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package kernel
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/weftnet/weft/internal/host/filter"
+)
+
+// midwayLabel marks a TCP connection whose first packet the namespace has not seen, because it is older
+// than the pod's first policy or the VM's migration. Either end may have opened it.
+const midwayLabel = 127
+
+// hooks has the base chains for arriving and leaving packets. They see packets as on the link: after
+// connection tracking and before NAT on the way in, and after NAT on the way out.
+var hooks = [...]struct {
+	chain    string
+	number   uint32
+	priority int32
+	link     uint32
+}{
+	filter.Ingress: {"in", unix.NF_INET_PRE_ROUTING, -150, unix.NFT_META_IIFNAME},
+	filter.Egress:  {"out", unix.NF_INET_POST_ROUTING, 200, unix.NFT_META_OIFNAME},
+}
+
+// ipFamily describes the header of an IP version.
+type ipFamily struct {
+	etherType              uint16
+	source, size           uint32 // the destination follows the source
+	setType                uint32 // for nft(8), which shows the elements
+	dhcpServer, dhcpClient uint16
+}
+
+var ipFamilies = [...]ipFamily{{unix.ETH_P_IP, 12, 4, 7, 67, 68}, {unix.ETH_P_IPV6, 8, 16, 8, 547, 546}}
+
+// filterWriter encodes the requests for the filter table of one nftables family.
+type filterWriter struct {
+	family uint8
+	batch  []byte
+	sets   uint32
+}
+
+func (w *filterWriter) add(kind int, attrs ...[]byte) {
+	w.batch = append(w.batch, nftMessage(kind, w.family, filterTable, attrs...)...)
+}
+
+func (w *filterWriter) chain(name string) {
+	w.add(unix.NFT_MSG_NEWCHAIN, stringAttr(unix.NFTA_CHAIN_NAME, name))
+}
+
+func (w *filterWriter) rule(chain string, expressions ...[]byte) {
+	w.batch = append(w.batch, nftRule(w.family, filterTable, chain, expressions...)...)
+}
+
+func (w *filterWriter) fill(links []filter.Link) {
+	w.add(unix.NFT_MSG_NEWTABLE)
+	for _, h := range hooks {
+		w.batch = append(w.batch, nftChain{w.family, filterTable, h.chain, "filter", h.number, uint32(h.priority)}.create()...)
+	}
+	for _, l := range links {
+		for _, d := range filter.Directions() {
+			w.side(sideName(l.Name, d), d, l.Sides[d])
+		}
+		for _, d := range filter.Directions() {
+			w.classify(l.Name, d)
+		}
+	}
+}
+
+// sideName names the counter of a link's direction, and starts the names of its chains.
+func sideName(link string, d filter.Direction) string { return link + "-" + d.String() }
+
+// classify adds the chain that decides whether a packet is a request or a reply. For an arriving packet it is:
+//
+//	ARP, RARP, IGMP, neighbour discovery, MLD, DHCP   accept
+//	ct state related                                  accept
+//	TCP SYN without ACK                               goto LINK-ingress-request
+//	TCP, ct state new                                 ct label set 127
+//	ct label 127                                      jump LINK-egress-reply; goto LINK-ingress-request
+//	ct direction reply                                jump LINK-egress-reply; count, drop
+//	                                                  goto LINK-ingress-request
+//
+// Established connections get no shortcut, so they end when their permission does.
+func (w *filterWriter) classify(link string, d filter.Direction) {
+	const (
+		stateRelated, stateNew = 1 << 2, 1 << 3
+		flagSYN, flagACK       = 0x02, 0x10
+		directionReply         = 1
+	)
+	chain, opposite := link+"-"+hooks[d].chain, sideName(link, 1-d)
+	request, reply := verdictFor(unix.NFT_GOTO, sideName(link, d)+"-request"), verdictFor(unix.NFT_JUMP, opposite+"-reply")
+	state := func(bit uint32) []byte {
+		return hasBits(loadConntrack(unix.NFT_CT_STATE), binary.NativeEndian.AppendUint32(nil, bit))
+	}
+	name := make([]byte, unix.IFNAMSIZ)
+	copy(name, link)
+	w.chain(chain)
+	w.rule(hooks[d].chain, equals(loadMeta(hooks[d].link), name...), verdictFor(unix.NFT_JUMP, chain))
+	for _, match := range append(w.essentials(d), state(stateRelated)) {
+		w.rule(chain, match, accept())
+	}
+	tcp, midway := isProtocol(unix.IPPROTO_TCP), hasBits(loadConntrack(unix.NFT_CT_LABELS), labelBits(midwayLabel))
+	isReply := equals(loadConntrack(unix.NFT_CT_DIRECTION), directionReply)
+	w.rule(chain, tcp, loadTransport(13, 1), equals(mask([]byte{flagSYN | flagACK}), flagSYN), request)
+	w.rule(chain, tcp, state(stateNew), setLabel(midwayLabel))
+	w.rule(chain, midway, reply)
+	w.rule(chain, midway, request)
+	w.rule(chain, isReply, reply)
+	w.rule(chain, isReply, countAndDrop(opposite))
+	w.rule(chain, request)
+}
+
+// essentials returns matches for the packets without which a link has no neighbours, groups or address.
+func (w *filterWriter) essentials(d filter.Direction) [][]byte {
+	const mldQuery, redirect, mldReport2 = 130, 137, 143
+	icmpType := slices.Concat(isProtocol(unix.IPPROTO_ICMPV6), loadTransport(0, 1))
+	all := [][]byte{isProtocol(unix.IPPROTO_IGMP), between(icmpType, []byte{mldQuery}, []byte{redirect}), equals(icmpType, mldReport2)}
+	for _, f := range ipFamilies {
+		ports := [...][]byte{be16(f.dhcpServer), be16(f.dhcpClient)}
+		all = append(all, slices.Concat(isProtocol(unix.IPPROTO_UDP), equals(loadTransport(0, 4), slices.Concat(ports[d], ports[1-d])...), isEtherType(f.etherType)))
+	}
+	if w.family == unix.NFPROTO_BRIDGE { // QEMU announces a migrated VM with RARP
+		all = append(all, isEtherType(unix.ETH_P_ARP), isEtherType(unix.ETH_P_RARP))
+	}
+	return all
+}
+
+// side adds a counter, the chain NAME-request, which accepts or drops, and the chain NAME-reply, which
+// accepts the same with addresses and ports swapped, or returns.
+func (w *filterWriter) side(name string, d filter.Direction, s filter.Side) {
+	const sourcePort, destinationPort = 0, 2
+	request, reply := name+"-request", name+"-reply"
+	w.add(unix.NFT_MSG_NEWOBJ, stringAttr(unix.NFTA_OBJ_NAME, name), numberAttr(unix.NFTA_OBJ_TYPE, objectCounter), nested(unix.NFTA_OBJ_DATA))
+	w.chain(request)
+	w.chain(reply)
+	for _, a := range s.Merged() {
+		peers := w.peers(a.Peers)
+		w.allow(request, peers[d], a.Ports, destinationPort)
+		w.allow(reply, peers[1-d], a.Ports, sourcePort)
+	}
+	w.rule(request, countAndDrop(name))
+}
+
+func (w *filterWriter) allow(chain string, peers [][]byte, ports []filter.Ports, portOffset uint32) {
+	for _, peer := range peers {
+		if ports == nil {
+			w.rule(chain, peer, accept())
+		}
+		for _, p := range ports {
+			w.rule(chain, isProtocol(p.Protocol), between(loadTransport(portOffset, 2), be16(p.From), be16(p.To)), peer, accept())
+		}
+	}
+}
+
+// peers adds a set for each IP family. It returns their matches for arriving and for leaving packets.
+func (w *filterWriter) peers(all filter.Ranges) (matches [2][][]byte) {
+	if slices.Equal(all, filter.Everywhere()) {
+		return [2][][]byte{{nil}, {nil}}
+	}
+	first6, _ := slices.BinarySearchFunc(all, netip.IPv6Unspecified(), func(r filter.Range, a netip.Addr) int { return r.From.Compare(a) })
+	for i, ranges := range []filter.Ranges{all[:first6], all[first6:]} {
+		if len(ranges) == 0 {
+			continue
+		}
+		f := ipFamilies[i]
+		lookup := expression("lookup", stringAttr(unix.NFTA_LOOKUP_SET, w.set(f, ranges)), numberAttr(unix.NFTA_LOOKUP_SREG, unix.NFT_REG_1))
+		for d, offset := range []uint32{filter.Ingress: f.source, filter.Egress: f.source + f.size} {
+			matches[d] = append(matches[d], slices.Concat(isEtherType(f.etherType), loadPayload(unix.NFT_PAYLOAD_NETWORK_HEADER, offset, f.size), lookup))
+		}
+	}
+	return matches
+}
+
+func (w *filterWriter) set(f ipFamily, ranges filter.Ranges) (name string) {
+	const perMessage = 500 // an attribute holds 64 KiB
+	w.sets++
+	name = fmt.Sprint("peers", w.sets)
+	w.add(unix.NFT_MSG_NEWSET, stringAttr(unix.NFTA_SET_NAME, name), numberAttr(unix.NFTA_SET_ID, w.sets), numberAttr(unix.NFTA_SET_FLAGS, unix.NFT_SET_INTERVAL),
+		numberAttr(unix.NFTA_SET_KEY_TYPE, f.setType), numberAttr(unix.NFTA_SET_KEY_LEN, f.size))
+	// Elements differ only in their address, which comes last.
+	key := nested(unix.NFTA_SET_ELEM_KEY, bytesAttr(unix.NFTA_DATA_VALUE, make([]byte, f.size)))
+	start := bytes.TrimSuffix(nested(unix.NFTA_LIST_ELEM, key), make([]byte, f.size))
+	end := bytes.TrimSuffix(nested(unix.NFTA_LIST_ELEM, numberAttr(unix.NFTA_SET_ELEM_FLAGS, unix.NFT_SET_ELEM_INTERVAL_END), key), make([]byte, f.size))
+	var elements []byte
+	for part := range slices.Chunk(ranges, perMessage) {
+		elements = elements[:0]
+		for _, r := range part {
+			elements = append(append(elements, start...), r.From.AsSlice()...)
+			if next := r.To.Next(); next.IsValid() {
+				elements = append(append(elements, end...), next.AsSlice()...)
+			}
+		}
+		w.add(unix.NFT_MSG_NEWSETELEM, stringAttr(unix.NFTA_SET_ELEM_LIST_SET, name), nested(unix.NFTA_SET_ELEM_LIST_ELEMENTS, elements))
+	}
+	return name
+}
+
+func accept() []byte { return verdictFor(1, "") } // NF_ACCEPT
+
+func countAndDrop(counter string) []byte {
+	count := expression("objref", numberAttr(unix.NFTA_OBJREF_IMM_TYPE, objectCounter), stringAttr(unix.NFTA_OBJREF_IMM_NAME, counter))
+	return slices.Concat(count, verdictFor(0, "")) // NF_DROP
+}

@@ -1,0 +1,170 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package policy
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/weftnet/weft/internal/host/filter"
+)
+
+// Limits on what all policies together allow for one link and direction. The rule that exceeds one
+// allows nothing, nor do those after it.
+const (
+	MaxPorts  = 1000   // a rule without ports counts as one
+	MaxRanges = 50_000 // adjacent addresses count as one
+)
+
+// World is one view of a cluster. It is not safe for concurrent use.
+type World struct {
+	Policies   []*Policy                    // sorted by name within a namespace
+	Namespaces map[string]map[string]string // their labels, by name
+	// Pods returns the pods of namespaces, and may add others. It is asked only for those that rules can match.
+	Pods func(namespaces []string) []*Pod
+
+	resolved map[*policyRule]*resolved
+	size     int // of resolved, in ranges
+}
+
+// resolved is the part of a rule that is the same for every pod that it applies to.
+type resolved struct {
+	peers filter.Ranges
+	named []filter.Allow // for an egress rule's named ports, whose numbers depend on the peer
+}
+
+// Compiled is the effect of all policies on one link.
+type Compiled struct {
+	Policies []*Policy // those that select the link
+	Sides    [2]filter.Side
+	// Excess is the first rule of each direction that exceeds the limits, or "".
+	Excess [2]string
+}
+
+// Selecting returns the policies that select a pod on any of the networks.
+func (w *World) Selecting(pod *Pod, networks []string) (all []*Policy) {
+	named := func(network string) bool { return slices.Contains(networks, network) }
+	for _, p := range w.Policies {
+		if p.Namespace == pod.Namespace && slices.ContainsFunc(p.Networks, named) && p.selector.Matches(labels.Set(pod.Labels)) {
+			all = append(all, p)
+		}
+	}
+	return all
+}
+
+// Compile returns the filter for a pod's link, which belongs to the given networks.
+func (w *World) Compile(pod *Pod, networks ...string) Compiled {
+	c := Compiled{Policies: w.Selecting(pod, networks)}
+	for _, d := range filter.Directions() {
+		c.Sides[d].Isolated = slices.ContainsFunc(c.Policies, func(p *Policy) bool { return p.isolates[d] })
+		c.Sides[d].Allow, c.Excess[d] = w.allowed(pod, c.Policies, d)
+	}
+	return c
+}
+
+func (w *World) allowed(pod *Pod, policies []*Policy, d filter.Direction) (all []filter.Allow, excess string) {
+	ports, ranges := 0, 0
+	for _, p := range policies {
+		for _, r := range p.rules[d] {
+			more := r.allows(pod, d, w.resolve(p, r, d))
+			for _, a := range more {
+				ports, ranges = ports+max(1, len(a.Ports)), ranges+len(a.Peers)
+			}
+			if ports > MaxPorts || ranges > MaxRanges {
+				return all, r.name
+			}
+			all = append(all, more...)
+		}
+	}
+	return all, ""
+}
+
+func (r *policyRule) allows(pod *Pod, d filter.Direction, with *resolved) []filter.Allow {
+	ports := r.ports
+	if d == filter.Ingress {
+		ports = slices.Concat(ports, pod.resolve(r.named))
+	}
+	if len(with.peers) == 0 || len(ports) == 0 && !r.allPorts {
+		return with.named
+	}
+	return append([]filter.Allow{{Rule: r.name, Peers: with.peers, Ports: ports}}, with.named...)
+}
+
+func (w *World) resolve(p *Policy, r *policyRule, d filter.Direction) *resolved {
+	if known := w.resolved[r]; known != nil {
+		return known
+	}
+	peers := slices.Clone(r.blocks)
+	w.eachAddress(p, r.selectors, func(_ *Pod, address filter.Range) { peers = append(peers, address) })
+	result := &resolved{peers: filter.Join(peers)}
+	if d == filter.Egress && len(r.named) > 0 {
+		result.named = w.resolveNames(p, r, result.peers)
+	}
+	if w.size += len(peers); w.resolved == nil || w.size > 2*MaxRanges { // bounds the memory for many pods' rules
+		w.resolved, w.size = map[*policyRule]*resolved{}, len(peers)
+	}
+	w.resolved[r] = result
+	return result
+}
+
+// resolveNames groups the peers of an egress rule by the numbers that they have for its named ports.
+func (w *World) resolveNames(p *Policy, r *policyRule, peers filter.Ranges) (all []filter.Allow) {
+	candidates := r.selectors
+	if len(r.blocks) > 0 { // any pod may have an address in a block
+		candidates = []peerSelector{{labels.Everything(), labels.Everything()}}
+	}
+	byPort := map[filter.Ports][]filter.Range{}
+	w.eachAddress(p, candidates, func(pod *Pod, address filter.Range) {
+		if peers.Contains(address.From) {
+			for _, port := range pod.resolve(r.named) {
+				byPort[port] = append(byPort[port], address)
+			}
+		}
+	})
+	order := func(a, b filter.Ports) int {
+		return cmp.Or(cmp.Compare(a.Protocol, b.Protocol), cmp.Compare(a.From, b.From))
+	}
+	for _, port := range slices.SortedFunc(maps.Keys(byPort), order) {
+		all = append(all, filter.Allow{Rule: r.name, Peers: filter.Join(byPort[port]), Ports: []filter.Ports{port}})
+	}
+	return all
+}
+
+// eachAddress visits the addresses that the selected pods have on the policy's networks.
+func (w *World) eachAddress(p *Policy, selectors []peerSelector, visit func(*Pod, filter.Range)) {
+	byNamespace := w.podSelectors(p, selectors)
+	if len(byNamespace) == 0 {
+		return
+	}
+	for _, pod := range w.Pods(slices.Collect(maps.Keys(byNamespace))) {
+		if !slices.ContainsFunc(byNamespace[pod.Namespace], func(s labels.Selector) bool { return s.Matches(labels.Set(pod.Labels)) }) {
+			continue
+		}
+		for _, a := range pod.Addresses {
+			if slices.Contains(p.Networks, a.Network) {
+				visit(pod, filter.Range{From: a.IP, To: a.IP})
+			}
+		}
+	}
+}
+
+// podSelectors returns the selectors that apply in each namespace.
+func (w *World) podSelectors(p *Policy, selectors []peerSelector) map[string][]labels.Selector {
+	byNamespace := map[string][]labels.Selector{}
+	for _, s := range selectors {
+		if s.namespaces == nil {
+			byNamespace[p.Namespace] = append(byNamespace[p.Namespace], s.pods)
+			continue
+		}
+		for name, have := range w.Namespaces {
+			if s.namespaces.Matches(labels.Set(have)) {
+				byNamespace[name] = append(byNamespace[name], s.pods)
+			}
+		}
+	}
+	return byNamespace
+}

@@ -1,0 +1,185 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package policy_test
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/yaml"
+
+	"github.com/weftnet/weft/internal/host/filter"
+	"github.com/weftnet/weft/internal/policy"
+)
+
+func parse(t testing.TB, networks, spec string) *policy.Policy {
+	t.Helper()
+	raw, err := yaml.YAMLToJSON([]byte("{" + spec + "}"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return policy.Parse(&policy.Object{ObjectMeta: metav1.ObjectMeta{Namespace: "x", Name: "p", Annotations: map[string]string{policy.ForAnnotation: networks}}, Spec: raw})
+}
+
+// hosts has the addresses of the pods in cluster, and of a host that is not a pod.
+var hosts = map[string]string{"db": "10.0.0.1", "web": "10.0.0.2", "job": "10.0.0.3", "yweb": "fd00::4", "san": "10.0.0.5", "host": "10.0.9.9"}
+
+// cluster returns a world and the pod x/db in it.
+func cluster(policies ...*policy.Policy) (*policy.World, *policy.Pod) {
+	pod := func(namespace, name, app, network string, api uint16) *policy.Pod {
+		return &policy.Pod{
+			Namespace: namespace, Labels: map[string]string{"app": app}, Ports: []policy.NamedPort{{Name: "api", Port: filter.Port{Protocol: 6, Number: api}}},
+			Addresses: []policy.Address{{Network: network, IP: netip.MustParseAddr(hosts[name])}},
+		}
+	}
+	pods := []*policy.Pod{pod("x", "db", "db", "x/lan", 81), pod("x", "web", "web", "x/lan", 80), pod("x", "job", "job", "x/lan", 90), pod("y", "yweb", "web", "x/lan", 80), pod("x", "san", "web", "x/san", 80)}
+	return &policy.World{
+		Policies: policies, Namespaces: map[string]map[string]string{"x": {"team": "red"}, "y": {"team": "blue"}},
+		Pods: func(namespaces []string) []*policy.Pod {
+			return slices.DeleteFunc(slices.Clone(pods), func(p *policy.Pod) bool { return !slices.Contains(namespaces, p.Namespace) })
+		},
+	}, pods[0]
+}
+
+// judge evaluates a probe of db's link on x/lan, such as "from web 80" or "to host 53/udp".
+func judge(t *testing.T, p *policy.Policy, probe string) policy.Verdict {
+	t.Helper()
+	words := strings.Fields(probe)
+	port, err := policy.ParsePort(words[2])
+	if err != nil {
+		t.Fatal(err)
+	}
+	w, db := cluster(p)
+	return w.Judge(db, "x/lan", map[string]filter.Direction{"from": filter.Ingress, "to": filter.Egress}[words[0]], netip.MustParseAddr(hosts[words[1]]), port)
+}
+
+const fromWeb = "{podSelector: {matchLabels: {app: web}}}"
+
+func TestMeaning(t *testing.T) {
+	for _, c := range []struct{ name, networks, spec, allowed, denied, finding string }{
+		{"no types", "lan", "", "to host 80", "from web 80", ""},
+		{"no types and an egress rule", "lan", "egress: [{ports: [{port: 53, protocol: UDP}]}]", "to host 53/udp", "from web 80, to host 53", ""},
+		{"a type in lower case", "lan", "policyTypes: [egress]", "from host icmp", "to web 80", ""},
+		{"another pod", "lan", "podSelector: {matchLabels: {app: web}}", "from host 80", "", ""},
+		{"another network", "san, y/lan", "", "from host 80", "", ""},
+		{"a pod selector", "lan", "ingress: [{from: [" + fromWeb + "]}]", "from web 80, from web icmp", "from job 80, from yweb 80, from san 80", ""},
+		{"a peer on another listed network", "x/san , lan,", "ingress: [{from: [" + fromWeb + "]}]", "from web 80, from san 80", "from job 80", ""},
+		{"a namespace selector", "lan", "ingress: [{from: [{namespaceSelector: {matchLabels: {team: blue}}}]}]", "from yweb 80", "from web 80", ""},
+		{"both selectors", "lan", "ingress: [{from: [{namespaceSelector: {}, podSelector: {matchLabels: {app: web}}}]}]", "from yweb 80, from web 80", "from job 80, from host 80", ""},
+		{"no matching peer", "lan", "ingress: [{from: [{podSelector: {matchLabels: {app: none}}}]}]", "", "from web 80, from host 80", ""},
+		{
+			"an exception belongs to its block", "lan", "ingress: [{from: [{ipBlock: {cidr: 10.0.0.0/8, except: [10.0.0.0/24, 10.0.0.2/31]}}, {ipBlock: {cidr: 10.0.0.3/32}}]}]",
+			"from host 80, from job 80", "from web 80, from yweb 80", "",
+		},
+		{"a range and a protocol", "lan", "ingress: [{ports: [{port: 80, endPort: 82}, {protocol: SCTP}]}]", "from host 80, from yweb 82, from host 9/sctp", "from host 83, from host 80/udp, from host icmp", ""},
+		{"the pod's own port name", "lan", "ingress: [{ports: [{port: api}]}]", "from web 81", "from web 80", ""},
+		{"a name with another protocol", "lan", "ingress: [{ports: [{port: api, protocol: UDP}]}]", "", "from web 81, from web 81/udp", ""},
+		{"each peer's port name", "lan", "egress: [{to: [{podSelector: {}}], ports: [{port: api}]}]", "to web 80, to job 90", "to web 90, to job 80, to web 81, to yweb 80", ""},
+		{"port names in a block", "lan", "egress: [{to: [{ipBlock: {cidr: '::/0'}}], ports: [{port: api}]}]", "to yweb 80", "to web 80, to host 80", ""},
+
+		{"a bad CIDR", "lan", "ingress: [{from: [{ipBlock: {cidr: 10.0.0.0/33}}]}]", "", "from web 80", "invalid-policy spec.ingress[0].from[0]"},
+		{"a bad exception", "lan", "ingress: [{from: [" + fromWeb + ", {ipBlock: {cidr: 10.0.0.0/8, except: ['::ffff:10.0.0.3/128']}}]}]", "from web 80", "from job 80", "invalid-policy spec.ingress[0].from[1]"},
+		{"an empty peer", "lan", "egress: [{to: [{}]}]", "", "to web 80", "invalid-policy spec.egress[0].to[0]"},
+		{"a bad operator", "lan", "ingress: [{from: [{namespaceSelector: {matchExpressions: [{key: a, operator: Is}]}}]}]", "", "from web 80", "invalid-policy spec.ingress[0].from[0]"},
+		{"a bad protocol", "lan", "ingress: [{ports: [{protocol: ICMP}]}]", "", "from web icmp, from web 80", "invalid-policy spec.ingress[0].ports[0]"},
+		{"a port that would wrap", "lan", "ingress: [{ports: [{port: 65616}]}]", "", "from web 80", "invalid-policy spec.ingress[0].ports[0]"},
+		{"a reversed range", "lan", "ingress: [{ports: [{port: 90, endPort: 80}]}]", "", "from web 80, from web 90", "invalid-policy spec.ingress[0].ports[0]"},
+		{"a range without a start", "lan", "ingress: [{ports: [{endPort: 80}]}]", "", "from web 80", "invalid-policy spec.ingress[0].ports[0]"},
+		{"a quoted number", "lan", "ingress: [{ports: [{port: '80'}]}]", "", "from web 80", "invalid-policy spec.ingress[0].ports[0]"},
+		{"a bad type", "lan", "policyTypes: [Both]", "", "from web 80, to web 80", "invalid-policy spec.policyTypes[0]"},
+		{"a bad pod selector", "lan", "podSelector: {matchLabels: {app: 'a b'}}, ingress: [{}]", "to web 80", "from web 80", "invalid-policy spec.podSelector"},
+		{"undecodable", "lan", "ingress: [{}, {ports: [{port: 9999999999}]}]", "", "from web 80, to web 80", "invalid-policy spec"},
+		{"undecodable, for another pod", "lan", "ingress: 1, podSelector: {matchLabels: {app: web}}", "from web 80", "", "invalid-policy spec"},
+		{"too large", "lan", "ingress: [" + strings.Repeat("{},", policy.MaxSpec/3) + "]", "", "from web 80, to web 80", "invalid-policy spec"},
+		{"a bad network", "lan, a/b/c", "", "", "from web 80", "invalid-policy annotation " + policy.ForAnnotation},
+		{"no network", "", "", "from web 80", "", "ineffective-policy annotation " + policy.ForAnnotation},
+		{"rules of another type", "lan", "policyTypes: [Ingress], egress: [{to: [" + fromWeb + "]}]", "to host 80", "from web 80", "ineffective-policy spec.egress"},
+		{"a misspelt field", "lan", "ingress: [{From: [" + fromWeb + "]}]", "from host 80", "", "unknown-key spec.ingress[0].From"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			p := parse(t, c.networks, c.spec)
+			var found []string
+			for _, f := range p.Findings {
+				found = append(found, fmt.Sprint(f.Rule, " ", f.Field))
+			}
+			if got := strings.Join(found, "; "); got != c.finding {
+				t.Errorf("findings %v, want %q", p.Findings, c.finding)
+			}
+			for want, probes := range map[bool]string{true: c.allowed, false: c.denied} {
+				for _, probe := range strings.FieldsFunc(probes, func(r rune) bool { return r == ',' }) {
+					if v := judge(t, p, probe); v.Allowed != want || v.Allowed == (len(v.Misses) > 0) {
+						t.Errorf("%s: got %+v, want allowed=%t, with reasons if denied", probe, v, want)
+					}
+				}
+			}
+		})
+	}
+}
+
+func TestRulesBeyondTheLimitAllowNothing(t *testing.T) {
+	p := parse(t, "lan", "ingress: [{ports: [{port: 80}]}, {ports: ["+strings.Repeat("{port: 81},", policy.MaxPorts)+"]}, {ports: [{port: 82}]}]")
+	if v := judge(t, p, "from web 80"); v.Rule != "x/p ingress[0]" {
+		t.Errorf("got %+v, want the first rule to work", v)
+	}
+	if v := judge(t, p, "from web 82"); v.Allowed || v.Misses[2].Why != policy.ExcessText() {
+		t.Errorf("got %+v, want the last rule to exceed the limit", v)
+	}
+
+	w, db := cluster(parse(t, "lan", "ingress: [{from: [{podSelector: {}}]}]"))
+	peer := &policy.Pod{Namespace: "x"}
+	for ip := netip.MustParseAddr("10.0.0.0"); len(peer.Addresses) <= policy.MaxRanges; ip = ip.Next().Next() {
+		peer.Addresses = append(peer.Addresses, policy.Address{Network: "x/lan", IP: ip})
+	}
+	w.Pods = func([]string) []*policy.Pod { return []*policy.Pod{peer} }
+	if c := w.Compile(db, "x/lan"); c.Excess[filter.Ingress] != "x/p ingress[0]" || len(c.Sides[filter.Ingress].Allow) > 0 || !c.Sides[filter.Ingress].Isolated {
+		t.Errorf("the excess is %q, want an isolated link without the rule", c.Excess)
+	}
+}
+
+func TestWhichPodsArePeers(t *testing.T) {
+	const status = `metadata: {annotations: {k8s.v1.cni.cncf.io/network-status: '[{"name":"pods","ips":["10.9.0.1"]},{"name":"x/lan","ips":["10.0.0.1","x","fe80::1%a"]}]'}}, `
+	for rest, want := range map[string]int{
+		"spec: {nodeName: n1}, status: {phase: Pending}": 1, "spec: {nodeName: n1}, status: {phase: Succeeded}": 0,
+		"spec: {}": 0, "spec: {nodeName: n1, hostNetwork: true}": 0,
+	} {
+		var p corev1.Pod
+		if err := yaml.Unmarshal([]byte("{"+status+rest+"}"), &p); err != nil {
+			t.Fatal(err)
+		}
+		if got := policy.Addresses(&p); len(got) != want {
+			t.Errorf("%s: got %v, want %d addresses", rest, got, want)
+		}
+	}
+}
+
+func TestOnlySidecarsAmongInitContainersNamePorts(t *testing.T) {
+	var p corev1.Pod
+	if err := yaml.Unmarshal([]byte(`spec: {initContainers: [{ports: [{name: a, containerPort: 1}]}, {restartPolicy: Always, ports: [{name: b, containerPort: 2, protocol: UDP}]}]}`), &p); err != nil {
+		t.Fatal(err)
+	}
+	if got, want := policy.PodOf(&p).Ports, []policy.NamedPort{{Name: "b", Port: filter.Port{Protocol: 17, Number: 2}}}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+// FuzzParse checks that any spec compiles into ranges that the kernel accepts.
+func FuzzParse(f *testing.F) {
+	f.Add(`{"egress":[{"to":[{"ipBlock":{"cidr":"::/0","except":["::/1"]}},{"podSelector":{}}],"ports":[{"port":"api"},{"port":1,"endPort":2}]}]}`)
+	f.Add(`{"podSelector":7}`)
+	f.Fuzz(func(t *testing.T, spec string) {
+		w, db := cluster(policy.Parse(&policy.Object{ObjectMeta: metav1.ObjectMeta{Namespace: "x", Annotations: map[string]string{policy.ForAnnotation: "lan"}}, Spec: []byte(spec)}))
+		for _, side := range w.Compile(db, "x/lan").Sides {
+			for _, a := range side.Merged() {
+				if len(a.Peers) == 0 || !slices.Equal(a.Peers, filter.Join(slices.Clone(a.Peers))) || a.Ports != nil && len(a.Ports) == 0 {
+					t.Errorf("malformed rule %v", a)
+				}
+			}
+		}
+	})
+}

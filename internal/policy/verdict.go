@@ -1,0 +1,99 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package policy
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/weftnet/weft/internal/host/filter"
+	"github.com/weftnet/weft/internal/rule"
+)
+
+// Verdict says why one end of a connection lets it through or not. Its JSON fields are never renamed or removed.
+type Verdict struct {
+	Allowed bool `json:"allowed"`
+	// Policies are those that isolate the pod in this direction.
+	Policies []string `json:"policies"`
+	// Rule allows the connection. It is empty if none does, or none is needed.
+	Rule string `json:"rule,omitempty"`
+	// Misses is set if the connection is denied.
+	Misses []Miss `json:"misses,omitempty"`
+	// ByAddress is set if a rule has an ipBlock, so that the verdict may depend on the peer's address.
+	ByAddress bool `json:"-"`
+}
+
+// Miss says why a rule, or a whole policy, does not allow a connection.
+type Miss struct {
+	Rule string `json:"rule"`
+	Why  string `json:"why"`
+}
+
+// ParsePort parses NUMBER[/PROTOCOL], or icmp, which only a rule without ports allows.
+func ParsePort(text string) (filter.Port, error) {
+	if strings.EqualFold(text, "icmp") {
+		return filter.Port{Protocol: 1}, nil
+	}
+	number, name, _ := strings.Cut(text, "/")
+	n, err := strconv.ParseUint(number, 10, 16)
+	protocol, known := protocols[corev1.Protocol(strings.ToUpper(name))]
+	if err != nil || n == 0 || !known {
+		return filter.Port{}, fmt.Errorf("%q is not a port such as 5432, 53/udp or 3868/sctp, or icmp", text)
+	}
+	return filter.Port{Protocol: protocol, Number: uint16(n)}, nil
+}
+
+// Judge evaluates the filter of a pod's link for a connection with a peer.
+func (w *World) Judge(pod *Pod, network string, d filter.Direction, peer netip.Addr, port filter.Port) Verdict {
+	c, v := w.Compile(pod, network), Verdict{Policies: []string{}}
+	v.Rule, v.Allowed = c.Sides[d].Admits(peer, port)
+	excess := false
+	for _, p := range c.Policies {
+		if !p.isolates[d] {
+			continue
+		}
+		v.Policies, v.Misses = append(v.Policies, p.String()), append(v.Misses, p.misses(d)...)
+		for _, r := range p.rules[d] {
+			v.ByAddress = v.ByAddress || len(r.blocks) > 0 && !slices.Equal(r.blocks, filter.Everywhere())
+			excess = excess || r.name == c.Excess[d]
+			why := "the port is not among its ports"
+			switch {
+			case excess:
+				why = ExcessText()
+			case !w.resolve(p, r, d).peers.Contains(peer):
+				why = "the peer matches nothing in its list " + strconv.Quote(peersField[d])
+			case len(r.named) > 0:
+				why += "; a name means the receiver's container port with that name and protocol"
+			}
+			v.Misses = append(v.Misses, Miss{r.name, why})
+		}
+	}
+	if v.Allowed {
+		v.Misses = nil
+	}
+	return v
+}
+
+// misses returns what keeps a policy from allowing connections, apart from its valid rules.
+func (p *Policy) misses(d filter.Direction) (all []Miss) {
+	for _, f := range p.Findings {
+		if f.Severity == rule.Fault {
+			all = append(all, Miss{p.String(), f.Field + ": " + f.Text})
+		}
+	}
+	if len(all) == 0 && len(p.rules[d]) == 0 {
+		return []Miss{{p.String(), "it has no " + d.String() + " rules"}}
+	}
+	return all
+}
+
+// ExcessText describes a rule in Compiled.Excess, or one after it.
+func ExcessText() string {
+	return fmt.Sprintf("it allows nothing, because the link's rules add up to more than %d ports or %d address ranges", MaxPorts, MaxRanges)
+}
