@@ -54,6 +54,7 @@ func disruptions() []chaosOperation {
 		{2, (*chaos).addOrDeleteNode},
 		{3, (*chaos).recreateHostLink},
 		{1, (*chaos).removeMaster},
+		{4, (*chaos).editPolicy},
 	}
 }
 
@@ -238,7 +239,7 @@ func (c *chaos) upgrade() {
 	c.applyChartCRDs(c.currentChart())
 	c.change()
 	c.note("upgrade from %.7s", previousRelease)
-	args := []string{"upgrade", "weft", c.currentChart(), "--reset-then-reuse-values", "--set=image.tag=dev"}
+	args := []string{"upgrade", "weft", c.currentChart(), "--reset-then-reuse-values", "--set=image.tag=dev", withPolicies}
 	c.meanwhile("the upgrade", func() error { return c.helmAndWait(args...) })
 	c.wait("the agents", c.rolledOut)
 	c.old = false

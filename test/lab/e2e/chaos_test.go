@@ -49,6 +49,7 @@ type chaos struct {
 	applied      int // operations
 	traffic      audit.Traffic
 	history      audit.History
+	policy       chaosPolicy
 }
 
 // TestChaos applies random operations of an administrator, and audits the kernel after each step.
@@ -65,6 +66,7 @@ func TestChaos(t *testing.T) {
 	c.audit()
 	upgradeAt := 1 + c.random.IntN(min(*chaosOperations/4+1, 12))
 	for c.applied < *chaosOperations {
+		c.startPolicy()
 		c.steps = append(c.steps, "")
 		switch {
 		case c.old && c.applied >= upgradeAt:
@@ -120,7 +122,7 @@ func (c *chaos) install() {
 		}
 		c.reinstall()
 	})
-	c.helm("install", chaosValues, `--set=operator.nodeSelector.kubernetes\.io/hostname=`+c.node.Name)
+	c.helm("install", chaosValues, withPolicies, `--set=operator.nodeSelector.kubernetes\.io/hostname=`+c.node.Name)
 }
 
 func (c *chaos) startNode(taints ...corev1.Taint) *lab.Node {
@@ -189,6 +191,7 @@ func (c *chaos) await(what string, f func([]audit.Sandbox) error) {
 				c.t.Fatal(duplicate)
 			}
 		}
+		c.auditDenials(sandboxes)
 		err := f(sandboxes)
 		if err != nil && time.Now().After(report) {
 			report = time.Now().Add(slowStep)
