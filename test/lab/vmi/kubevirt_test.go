@@ -20,7 +20,8 @@ func TestKubeVirt(t *testing.T) {
 		t.Cleanup(func() { check(t, kubeVirt.Stop(context.WithoutCancel(t.Context()))) })
 	}
 	check(t, err)
-	check(t, lab.Cluster(t).ApplyAgentManifests(t.Context(), "ipam/crd-addressleases.yaml", "ipam/crd-ipamclaims.yaml", "ipam/rbac.yaml", "ipam/policy.yaml"))
+	check(t, lab.Cluster(t).ApplyAgentManifests(t.Context(), "ipam/crd-addressleases.yaml", "ipam/crd-ipamclaims.yaml", "ipam/rbac.yaml", "ipam/policy.yaml",
+		"policy/crd-multi-networkpolicies.yaml", "policy/rbac.yaml"))
 	t.Run("status", keepsOutOfStatus)
 	t.Run("a VM keeps its connections", func(t *testing.T) { keepsConnections(t, kubeVirt) })
 }

@@ -74,10 +74,13 @@ func keepsConnections(t *testing.T, kubeVirt *lab.KubeVirt) {
 	r := newMigrationRig(t, kubeVirt)
 	r.startVM(r.nodes[0])
 	r.flows("after the start", r.red, r.blue)
+	r.wantFiltered("after the start", r.red)
 	r.failMigration()
 	r.migrate()
+	r.wantFiltered("after the migration", r.red)
 	r.unplug()
 	r.plugAgain()
+	r.wantFiltered("after a hot-plug", r.blue)
 	r.restart()
 }
 
@@ -85,17 +88,17 @@ func newMigrationRig(t *testing.T, kubeVirt *lab.KubeVirt) *migrationRig {
 	t.Helper()
 	r := &migrationRig{cluster: newCluster(t)}
 	var err error
-	r.machine, err = lab.Cluster(t).StartBareMachine(t.Context(), []string{"nf_tables"}, kubeVirt.Programs.Path("binding"), kubeVirt.Programs.Path("virt-chroot"))
+	r.machine, err = lab.Cluster(t).StartBareMachine(t.Context(), []string{"nft_ct", "nf_conntrack_bridge", "nft_meta_bridge"}, kubeVirt.Programs.Path("binding"), kubeVirt.Programs.Path("virt-chroot"))
 	check(t, err)
 	_, err = r.machine.Script(t.Context(), "echo qemu:x:107:107::/:/bin/false >>/etc/passwd")
 	check(t, err)
 	for range 2 {
-		n, err := r.machine.StartNode(t.Context(), "ipam: {enabled: true}")
+		n, err := r.machine.StartNode(t.Context(), "ipam: {enabled: true}\npolicy: {enabled: true}")
 		check(t, err)
 		r.script(n.Namespaces, "ip link add br1 up type bridge; ip link set data master br1")
 		r.nodes = append(r.nodes, n)
 	}
-	lab.Apply(t, migrating, "--namespace="+r.ns)
+	lab.Apply(t, migrating+"---"+vmPolicy, "--namespace="+r.ns)
 	r.step("the nodes are ready")
 	return r
 }
