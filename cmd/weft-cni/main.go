@@ -12,6 +12,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"runtime"
 	"runtime/debug"
 	"syscall"
 
@@ -20,6 +21,7 @@ import (
 )
 
 func main() {
+	runtime.GOMAXPROCS(1) // the process mostly waits, and more processors only wake more threads
 	// These variables are meant for the container runtime. They could make this small process
 	// spend all its time collecting garbage.
 	if os.Getenv("GOGC") != "" || os.Getenv("GOMEMLIMIT") != "" {

@@ -28,11 +28,10 @@ func (t *transaction) announce(a *plan.Attachment, r *results.Result) {
 	if !t.conf.AnnounceAddresses || a.Default || a.Auxiliary || a.Quiet || len(r.Current.IPs) == 0 {
 		return
 	}
-	ns, err := kernel.OpenNetns(t.req.sandbox.Netns)
+	ns, err := t.podNetns()
 	if err != nil {
 		return // some runtimes have no namespace
 	}
-	defer ns.Close()
 	if err = ns.Announce(a.IfName); errors.Is(err, kernel.ErrNotForwarding) {
 		t.blocked = append(t.blocked, a.IfName)
 	} else if err != nil {

@@ -104,10 +104,9 @@ func (t *transaction) checkAttachment(ctx context.Context, s *record.Sandbox, i 
 }
 
 func (h *handler) checkRoute(a plan.Attachment, gw netip.Addr) error {
-	ns, err := kernel.OpenNetns(h.req.sandbox.Netns)
+	ns, err := h.podNetns()
 	if err != nil {
 		return err
 	}
-	defer ns.Close()
 	return ns.VerifyDefaultRoute(a.IfName, gw)
 }

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
@@ -21,6 +22,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/protocol"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/slots"
 	"github.com/weftnet/weft/internal/wake"
 )
@@ -60,6 +62,9 @@ type handler struct {
 	waited time.Duration    // time spent waiting for a slot; recorded in the next phase
 
 	abandoned []string // the messages of reportAbandoned
+
+	netnsMu sync.Mutex
+	netns   *kernel.Netns // see podNetns
 }
 
 func newHandler(p Process, req request) *handler {
@@ -76,7 +81,24 @@ func (h *handler) close() {
 	if h.client != nil {
 		_ = h.client.Close() // all requests have completed
 	}
+	if h.netns != nil {
+		_ = h.netns.Close() // read-only
+	}
 	h.log.close()
+}
+
+// podNetns returns the current sandbox's namespace. It stays open, because each entry costs CPU time.
+func (h *handler) podNetns() (ns *kernel.Netns, err error) {
+	h.netnsMu.Lock()
+	defer h.netnsMu.Unlock()
+	if h.netns != nil {
+		if h.netns.Path() == h.req.sandbox.Netns {
+			return h.netns, nil
+		}
+		_ = h.netns.Close() // GC has moved on to another sandbox
+	}
+	h.netns, err = kernel.OpenNetns(h.req.sandbox.Netns)
+	return h.netns, err
 }
 
 // configure parses the configuration and logs its warnings.

@@ -20,7 +20,6 @@ import (
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/cni/results"
 	"github.com/weftnet/weft/internal/host/journal"
-	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/slots"
 	"github.com/weftnet/weft/internal/ipam"
 )
@@ -198,11 +197,10 @@ func (c *change) attach(ctx context.Context, d *apply.Diff) {
 // checkNameFree returns an error if the pod created an interface with this name itself. The plugin's
 // ADD would fail, and its DEL would then delete the pod's interface.
 func (c *change) checkNameFree(ifName string) error {
-	ns, err := kernel.OpenNetns(c.req.sandbox.Netns)
+	ns, err := c.podNetns()
 	if err != nil {
 		return nil //nolint:nilerr // the plugin will report it
 	}
-	defer ns.Close()
 	links, err := ns.Links()
 	if err != nil {
 		return fmt.Errorf("list the pod's interfaces: %w", err)
@@ -243,7 +241,6 @@ func (c *change) reviewPrimary() error {
 	if err != nil {
 		return err
 	}
-	defer guard.close()
 	present, err := c.present()
 	if err != nil {
 		return err
@@ -286,7 +283,6 @@ func (c *change) attachOne(ctx context.Context, i int) error {
 	if err != nil {
 		return err
 	}
-	defer guard.close()
 	r, err := c.runAdd(ctx, i, a.Attachment, leased[i])
 	if err != nil {
 		return err
@@ -313,11 +309,10 @@ func (c *change) reroute(guard *primaryGuard, present []result) (err error) {
 	if a.Result, err = own.Bytes(); err != nil {
 		return resultError(&a.Attachment, err)
 	}
-	ns, err := kernel.OpenNetns(c.req.sandbox.Netns)
+	ns, err := c.podNetns()
 	if err != nil {
 		return routeError(&a.Attachment, "default-route", err)
 	}
-	defer ns.Close()
 	if a.Displaced, err = c.setDefaults(ns, i, &a.Attachment, a.Result, present); err != nil {
 		return err
 	}

@@ -18,7 +18,11 @@ import (
 // identify returns the record.Link of the pod's link with this name, or nil. Some runtimes have no
 // namespace, and some plugins create no link.
 func (t *transaction) identify(ifName string) json.RawMessage {
-	id, err := linkAt(t.req.sandbox.Netns, ifName)
+	ns, err := t.podNetns()
+	if err != nil {
+		return nil
+	}
+	id, err := ns.Identify(ifName)
 	if err != nil {
 		return nil
 	}
@@ -26,24 +30,15 @@ func (t *transaction) identify(ifName string) json.RawMessage {
 	return raw
 }
 
-func linkAt(netns, ifName string) (kernel.LinkID, error) {
-	ns, err := kernel.OpenNetns(netns)
-	if err != nil {
-		return kernel.LinkID{}, err
-	}
-	defer ns.Close()
-	return ns.Identify(ifName)
-}
 
 // restoreName gives the link of attachment i its original name. Plugins find a link by that name, so
 // their DEL would otherwise leave it in use, and its address would be released.
 func (c *change) restoreName(i int) error {
 	a := &c.s.Attachments[i]
-	ns, err := kernel.OpenNetns(c.req.sandbox.Netns)
+	ns, err := c.podNetns()
 	if err != nil {
 		return nil //nolint:nilerr // without a namespace there is no link
 	}
-	defer ns.Close()
 	current, err := currentName(ns, a)
 	if errors.Is(err, kernel.ErrNoLink) || current == a.IfName {
 		return nil

@@ -18,7 +18,6 @@ import (
 type primaryGuard struct {
 	log     *logger
 	keep    *plan.KeepPrimary
-	ns      *kernel.Netns
 	primary *kernel.Primary
 }
 
@@ -28,22 +27,16 @@ func (h *handler) guardPrimary(keep *plan.KeepPrimary) (*primaryGuard, error) {
 	if keep == nil {
 		return nil, nil
 	}
-	ns, err := kernel.OpenNetns(h.req.sandbox.Netns)
+	ns, err := h.podNetns()
 	if err != nil {
 		h.log.debug("keepPrimaryRoutes: " + err.Error())
 		return nil, nil //nolint:nilerr // a plugin that needs the namespace reports it
 	}
 	primary, err := ns.Primary(h.req.sandbox.IfName)
 	if err != nil {
-		return nil, errors.Join(primaryError(err), ns.Close())
+		return nil, primaryError(err)
 	}
-	return &primaryGuard{log: h.log, keep: keep, ns: ns, primary: primary}, nil
-}
-
-func (g *primaryGuard) close() {
-	if g != nil {
-		_ = g.ns.Close() // read-only
-	}
+	return &primaryGuard{log: h.log, keep: keep, primary: primary}, nil
 }
 
 // protect updates the pod's rules and routes for the attachments that it now has.

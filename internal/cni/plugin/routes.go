@@ -153,11 +153,10 @@ func (c *change) restoreRoutes(i int) error {
 	if err != nil || len(all) == 0 {
 		return err
 	}
-	ns, err := kernel.OpenNetns(c.req.sandbox.Netns)
+	ns, err := c.podNetns()
 	if err != nil {
 		return routeError(&a.Attachment, "default-route", err)
 	}
-	defer ns.Close()
 	for _, d := range all {
 		if err := c.restoreFamily(ns, i, d); err != nil {
 			return err

@@ -20,7 +20,6 @@ import (
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/cni/results"
 	"github.com/weftnet/weft/internal/host/journal"
-	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/ipam"
 )
 
@@ -75,7 +74,6 @@ func (t *transaction) addInterfaces(ctx context.Context, p *plan.Plan, leased ma
 		return nil, err
 	}
 	var guard *primaryGuard
-	defer func() { guard.close() }()
 	for n, batch := range batches(p.Attachments, t.conf.ConcurrentPlugins) {
 		err := cmp.Or(t.runBatch(ctx, batch, func(i int) (err error) {
 			added[i], err = t.addAttachment(ctx, i, p.Attachments[i], leased[i])
@@ -213,11 +211,10 @@ func (t *transaction) routes(p *plan.Plan, added []*results.Result, present []re
 	if !asked {
 		return nil
 	}
-	ns, err := kernel.OpenNetns(t.req.sandbox.Netns)
+	ns, err := t.podNetns()
 	if err != nil {
 		return &cnierr.Error{Code: cnierr.Routes, Object: "namespace " + t.req.sandbox.Netns, Text: err.Error(), Err: err}
 	}
-	defer ns.Close()
 	for i := range p.Attachments {
 		if a := &p.Attachments[i]; len(a.Gateways) > 0 {
 			if _, err := t.setDefaults(ns, i, a, nil, present); err != nil {
