@@ -70,7 +70,7 @@ func TestPlan(t *testing.T) {
 				t.Errorf("adopts: %t", step.Adopts)
 			}
 			if step.Do != c.do || step.Why == "" {
-				t.Fatalf("step is %d (%s), not %d", step.Do, step.Why, c.do)
+				t.Fatalf("step is %s (%s), not %s", step.Do, step.Why, c.do)
 			}
 			if c.pool == "" {
 				return
