@@ -85,8 +85,8 @@ type cluster struct{ namespace, version string }
 
 var defaultCluster = cluster{"kube-system", "v1.34.0"}
 
-// render returns the objects that "helm template --include-crds" would print.
-func render(t *testing.T, at cluster, s set) (objects, error) {
+// renderFiles returns the chart's rendered templates and its CRDs, by file name.
+func renderFiles(t *testing.T, at cluster, s set) (map[string]string, error) {
 	t.Helper()
 	chart, err := loader.LoadDir(chartDir)
 	if err != nil {
@@ -107,14 +107,24 @@ func render(t *testing.T, at cluster, s set) (objects, error) {
 	if err != nil {
 		return nil, err
 	}
+	for _, crd := range chart.CRDObjects() {
+		files[crd.Filename] = string(crd.File.Data)
+	}
+	return files, nil
+}
+
+// render returns the objects that "helm template --include-crds" would print.
+func render(t *testing.T, at cluster, s set) (objects, error) {
+	t.Helper()
+	files, err := renderFiles(t, at, s)
+	if err != nil {
+		return nil, err
+	}
 	all := objects{}
 	for name, text := range files {
 		if strings.HasSuffix(name, ".yaml") {
 			all.addAll(t, name, []byte(text))
 		}
-	}
-	for _, crd := range chart.CRDObjects() {
-		all.addAll(t, crd.Filename, crd.File.Data)
 	}
 	return all, nil
 }

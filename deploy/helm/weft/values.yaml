@@ -133,7 +133,7 @@ agent:
     port: 443
 
 operator:
-  # auto follows networkDriver.enabled, ipam.enabled, services.enabled, placement.enabled and policy.enabled.
+  # auto follows networkDriver.enabled, ipam.enabled, services.enabled, placement.enabled, policy.enabled and webhook.pods.
   # Without the first four, the operator runs only the webhook.
   enabled: auto
   replicas: 2

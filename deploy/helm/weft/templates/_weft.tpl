@@ -74,7 +74,7 @@ It cannot be in crds/, which "helm upgrade" ignores. (list $ "ipam/crd-ipamclaim
 
 {{/* Whether the operator is installed: "true" or "". */}}
 {{- define "weft.operator" -}}
-{{- if or (eq (toString .Values.operator.enabled) "true") (and (eq (toString .Values.operator.enabled) "auto") (or .Values.networkDriver.enabled (.Values.ipam).enabled (.Values.services).enabled (.Values.placement).enabled (.Values.policy).enabled)) -}}
+{{- if or (eq (toString .Values.operator.enabled) "true") (and (eq (toString .Values.operator.enabled) "auto") (or .Values.operator.webhook.pods .Values.networkDriver.enabled (.Values.ipam).enabled (.Values.services).enabled (.Values.placement).enabled (.Values.policy).enabled)) -}}
 true
 {{- end -}}
 {{- end -}}
