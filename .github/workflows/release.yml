@@ -10,10 +10,11 @@ permissions:
   contents: read
 
 jobs:
-  draft:
-    runs-on: ubuntu-latest
+  publish:
+    runs-on: ubuntu-latest # has skopeo and Helm
     permissions:
       contents: write
+      packages: write
     steps:
       - uses: actions/checkout@v5
         with:
@@ -24,9 +25,24 @@ jobs:
           check-latest: true
           cache: false
       - run: make vulncheck
-      - run: make dist VERSION="$GITHUB_REF_NAME" IMAGE_NAME="${IMAGE_REPOSITORY:-localhost/weft/weft}:${GITHUB_REF_NAME#v}"
+      - name: Name the packages
+        run: | # registries accept only lower case
+          {
+            echo "REGISTRY=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}"
+            echo "RELEASE=${GITHUB_REF_NAME#v}"
+          } >>"$GITHUB_ENV"
+      - run: make dist VERSION="$GITHUB_REF_NAME" IMAGE_NAME="$REGISTRY/weft:$RELEASE"
+      - name: Push the image and the chart
+        run: |
+          skopeo login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          skopeo copy --all "oci-archive:dist/weft_${RELEASE}_image.tar" "docker://$REGISTRY/weft:$RELEASE"
+          helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          helm push "dist/weft-$RELEASE.tgz" "oci://$REGISTRY/charts"
         env:
-          IMAGE_REPOSITORY: ${{ vars.IMAGE_REPOSITORY }}
-      - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes 'See CHANGELOG.md.' dist/*
+          GH_TOKEN: ${{ github.token }}
+      - name: Publish the release
+        run: |
+          gh release create "$GITHUB_REF_NAME" dist/* --verify-tag --notes \
+            "See CHANGELOG.md. Install with \`helm install weft oci://$REGISTRY/charts/weft --version $RELEASE -n kube-system\`."
         env:
           GH_TOKEN: ${{ github.token }}
