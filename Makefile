@@ -302,6 +302,10 @@ generate: ## update the generated files
 	$(RUN) ./build/generate
 	$(GO) test $(MODE) ./test/conformance -run '^TestConformance$$' -update
 
+.PHONY: docs
+docs: ## build the documentation site into .cache/site (needs MkDocs and its Material theme)
+	mkdocs build
+
 .PHONY: clean
 clean: ## remove what was built
 	rm -rf $(BIN) $(CACHE) $(DIST)

@@ -428,13 +428,13 @@ func TestExamplesAreShown(t *testing.T) {
 	}
 }
 
-// The guide's sample annotation and error messages match the parser.
+// The reference's sample annotation and error messages match the parser.
 func TestAnnotationsDocument(t *testing.T) {
-	doc := read(t, "../docs/guides/pod-networks.md")
+	doc := read(t, "../docs/reference/annotations.md")
 	piece := func(pattern string) string {
 		m := regexp.MustCompile(pattern).FindStringSubmatch(doc)
 		if m == nil {
-			t.Fatalf("docs/guides/pod-networks.md has nothing of the form %s", pattern)
+			t.Fatalf("docs/reference/annotations.md has nothing of the form %s", pattern)
 		}
 		return m[1]
 	}

@@ -24,9 +24,8 @@ const (
 func headlines() []string {
 	return []string{
 		`1 pod, 1 network: ADD`,
+		`1 pod, 8 networks: DEL`,
 		`\d+ pods at once, 2 networks: ADD`,
-		`\d+ pods at once, 2 networks: DEL`,
-		`Small cluster: daemon's peak RSS`,
 		`[\d,]+ NADs: daemon's peak RSS`,
 		`1 address: ADD`,
 	}
@@ -56,22 +55,26 @@ func readme() ([]byte, error) {
 
 func figures(page string) (string, error) {
 	var b strings.Builder
-	b.WriteString("\n")
-	for _, name := range append([]string{"Measurement", "---"}, headlines()...) {
-		// The four columns after the name are Weft and its alternatives.
-		row := regexp.MustCompile(`(?m)^\| ?` + name + ` ?\|([^|\n]*\|){4}`).FindString(page)
-		if row == "" && strings.Contains(page, "failed or did not run") {
+	b.WriteString("\n| Measurement | Weft | Thick Multus |\n|---|--:|--:|\n")
+	for _, name := range headlines() {
+		// The columns are the name, Weft, thick Multus, thin Multus and whereabouts.
+		row := regexp.MustCompile(`(?m)^\| (` + name + `) \|` + strings.Repeat(` ([^|\n]*) \|`, 4)).FindStringSubmatch(page)
+		if row == nil && strings.Contains(page, "failed or did not run") {
 			continue
 		}
-		if row == "" {
+		if row == nil {
 			return "", fmt.Errorf("%s has no row %#q, which %s shows: run make bench", performanceFile, name, readmeFile)
 		}
-		b.WriteString(row + "\n")
+		other := row[3]
+		if row[5] != "" {
+			other = row[5] + " (whereabouts)"
+		}
+		fmt.Fprintf(&b, "| %s | %s | %s |\n", row[1], row[2], other)
 	}
 	machine := regexp.MustCompile(`(?m)^\d+ cores .+, Linux [^, ]+`).FindString(page)
 	if machine == "" {
 		return "", fmt.Errorf("%s does not describe the host", performanceFile)
 	}
-	fmt.Fprintf(&b, "\nMeasured with `make bench` on %s. [Performance](%s) has all results, the targets and the method.\n\n", machine, performanceFile)
+	fmt.Fprintf(&b, "\nADD attaches a pod and DEL detaches it. Measured with `make bench` on %s. [Performance](%s) has all results, including missed targets.\n\n", machine, performanceFile)
 	return b.String(), nil
 }

@@ -2,7 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Command generate updates the generated files: cmd/*/deps.txt, CRDs and deep-copy code, the
-// chart's copies of deploy/ and its schema for agent.config, the reference tables in docs, and the
+// chart's copies of deploy/ and its schema for agent.config, the reference tables, and the
 // README's figures.
 //
 // With -check it writes nothing and fails if a file is stale. The output does not depend on the

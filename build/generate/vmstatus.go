@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	vmStatusFile = "docs/reference/vmi.md"
+	vmStatusFile = "vmistatus/README.md"
 	tablesBegin  = "<!-- Tables: written by make generate from vmistatus: edit them there. -->\n"
 	tablesEnd    = "<!-- End of tables. -->\n"
 )

@@ -5,5 +5,5 @@
 // the planner protocol carry.
 //
 // It does no I/O and imports nothing from Kubernetes, so weft-cni can link it. Package lease allocates
-// the addresses. docs/development/ipam.md describes the design.
+// the addresses. docs/development/design.md describes the design.
 package ipam

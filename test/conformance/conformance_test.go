@@ -24,9 +24,9 @@ import (
 // TestMain runs the suite in private namespaces.
 func TestMain(m *testing.M) { os.Exit(kerneltest.Main(m)) }
 
-var update = flag.Bool("update", false, "write docs/development/conformance.md")
+var update = flag.Bool("update", false, "write README.md")
 
-const page = "../../docs/development/conformance.md"
+const page = "README.md"
 
 // TestConformance runs every case in each of its modes and compares the outcomes with the generated
 // page.
@@ -66,7 +66,7 @@ func TestConformance(t *testing.T) {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff(strings.Split(string(old), "\n"), strings.Split(text, "\n")); diff != "" {
-		t.Errorf("docs/development/conformance.md is stale: run make generate (-page +this run):\n%s", diff)
+		t.Errorf("README.md is stale: run make generate (-page +this run):\n%s", diff)
 	}
 }
 

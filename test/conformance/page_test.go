@@ -26,7 +26,7 @@ const intro = `# Conformance
 
 <!-- Written by make generate from a run of test/conformance: change the cases there. -->
 
-This page records how ` + "`weft-cni`" + ` and its planners apply [the CNI rules](cni-rules.md). ` + "`go test ./test/conformance`" + ` fails if an
+This page records how ` + "`weft-cni`" + ` and its planners apply [the CNI rules](../../docs/development/design.md#cni-calls). ` + "`go test ./test/conformance`" + ` fails if an
 outcome changes. Each case ends with a DEL, not shown, that must clean up everything without the API server.
 AddedInterface events are omitted, because they arrive after the call returns.
 

@@ -5,7 +5,7 @@
 // container runtime would, with recording delegates (test/delegate) and either a manifests directory
 // or a fake API server (internal/kube/kubetest).
 //
-// TestConformance generates docs/development/conformance.md from its cases, so recorded output must
+// TestConformance generates README.md from its cases, so recorded output must
 // not contain machine-specific paths. Other test packages may use Rig.
 package conformance
 

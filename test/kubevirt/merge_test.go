@@ -261,7 +261,7 @@ func TestAdapterSurvivesUnreadableSource(t *testing.T) {
 }
 
 // TestIntendedDifferences lists where Weft departs from KubeVirt. Each case starts with one NIC,
-// "lan", and pins both results. docs/reference/vmi.md summarizes the list.
+// "lan", and pins both results. vmistatus/README.md summarizes the list.
 func TestIntendedDifferences(t *testing.T) {
 	for name, c := range map[string]struct {
 		setup        func(*vm)

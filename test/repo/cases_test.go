@@ -31,7 +31,7 @@ func driverCases() (all []string) {
 
 // The conformance page lists every case once, in order, and names only tests that exist.
 func TestDriverCases(t *testing.T) {
-	page, err := os.ReadFile("docs/development/conformance-dra.md")
+	page, err := os.ReadFile("test/conformance/dra.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,7 +18,7 @@ const (
 	defnet   = "annotation v1.multus-cni.io/default-network"
 )
 
-// Names such as B1 refer to the cases in docs/development/conformance.md.
+// Names such as B1 refer to the cases in test/conformance/README.md.
 func TestCases(t *testing.T) {
 	cluster := `"clusterNetwork":"cn","defaultNetworks":["fromfile","third"]`
 	kube := map[string]string{

@@ -8,5 +8,5 @@
 // Output, and the caller calls it again with a fuller Input. A Plan is fully validated before any
 // plugin runs. The same rules apply to every attachment, including the primary network.
 //
-// docs/development/cni-rules.md describes the rules.
+// docs/development/design.md describes the rules.
 package plan

@@ -11,7 +11,7 @@ import (
 	"github.com/weftnet/weft/test/lab"
 )
 
-// TestHelmRemoval runs the Helm commands of docs/install.md and docs/operations/remove.md.
+// TestHelmRemoval runs the Helm commands of the pages on installation, upgrade and removal.
 func TestHelmRemoval(t *testing.T) {
 	r := newRig(t)
 	r.bridgeNAD("bridge", "helm1", "10.92.0.0/24")
@@ -31,7 +31,9 @@ func TestHelmRemoval(t *testing.T) {
 	r.shell("rm /opt/cni/bin/vrf")
 	helm("helm install", "--set=referencePlugins.enabled=true")
 	has(t, r.shell("CNI_COMMAND=VERSION /opt/cni/bin/vrf"), "supportedVersions")
+	page = "operations/upgrade.md"
 	helm("helm upgrade weft dist/weft-VERSION")
+	page = "install.md"
 	helm("helm test")
 	r.step("the missing plugin is installed and helm test passes")
 

@@ -46,7 +46,7 @@ type upgradeRig struct {
 	noLeaks  func()
 }
 
-// TestUpgrade installs the previous release, upgrades it as docs/install.md says and rolls it back.
+// TestUpgrade installs the previous release, upgrades it as the manual says and rolls it back.
 // Both times, pods start and stop throughout, and each version cleans up after the other's pods.
 func TestUpgrade(t *testing.T) {
 	old, err := build.Builder{Root: lab.Cluster(t).Root(), Progress: t.Output()}.Release(t.Context(), previousRelease)

@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 
 # The daemon that networks with ipam.type dhcp need. It is separate from the agent, which needs none of
-# these privileges. docs/guides/dhcp.md explains them.
+# these privileges. docs/operations/security.md explains them.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:

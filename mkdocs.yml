@@ -1,0 +1,68 @@
+# Copyright The Weft Authors.
+# SPDX-License-Identifier: Apache-2.0
+site_name: Weft
+site_description: Secondary networks for Kubernetes pods and VMs
+repo_url: !ENV [REPOSITORY_URL, https://github.com/weftnet/weft]
+edit_uri: edit/main/docs/
+site_dir: .cache/site
+strict: true # a broken link fails the build
+hooks: [build/docs/hooks.py]
+
+theme:
+  name: material
+  font: false
+  features: [navigation.sections, content.code.copy]
+
+markdown_extensions:
+  - toc: {permalink: true}
+  - pymdownx.superfences:
+      custom_fences:
+        - {name: mermaid, class: mermaid, format: !!python/name:pymdownx.superfences.fence_code_format ''}
+
+nav:
+  - Start:
+      - Overview: README.md
+      - tutorial.md
+      - concepts.md
+      - install.md
+  - Guides:
+      - Pod networks: guides/pod-networks.md
+      - IP addresses: guides/ipam.md
+      - DHCP: guides/dhcp.md
+      - DNS names and placement: guides/services.md
+      - Network policy: guides/policy.md
+      - DRA devices: guides/dra.md
+      - KubeVirt: guides/kubevirt.md
+      - Default routes: guides/primary-network.md
+      - New nodes: guides/new-nodes.md
+      - Lost interfaces: guides/lost-interfaces.md
+      - Sandbox: guides/sandbox.md
+  - Migrate:
+      - From Multus: migrate/multus.md
+      - From whereabouts: migrate/whereabouts.md
+      - From Cilium's driver: migrate/cilium.md
+  - Operate:
+      - operations/running.md
+      - operations/troubleshooting.md
+      - operations/security.md
+      - operations/upgrade.md
+      - operations/remove.md
+  - Reference:
+      - reference/annotations.md
+      - reference/ipam.md
+      - reference/dra.md
+      - reference/vmi.md
+      - reference/events.md
+      - reference/errors.md
+      - reference/cli.md
+      - reference/lint-rules.md
+      - reference/configuration.md
+      - reference/metrics.md
+      - reference/support.md
+      - reference/glossary.md
+  - Develop:
+      - development/architecture.md
+      - development/design.md
+      - development/testing.md
+      - development/performance.md
+      - development/releasing.md
