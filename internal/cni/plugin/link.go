@@ -30,7 +30,6 @@ func (t *transaction) identify(ifName string) json.RawMessage {
 	return raw
 }
 
-
 // restoreName gives the link of attachment i its original name. Plugins find a link by that name, so
 // their DEL would otherwise leave it in use, and its address would be released.
 func (c *change) restoreName(i int) error {
