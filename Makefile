@@ -146,8 +146,8 @@ lint: $(LINTER) ## run the linters and vet, and check that generated files are c
 	for module in . $(LAB) test/install test/runtimes/gocni test/runtimes/ocicni; do \
 		(cd $$module && $(LINT) ./...) || exit; \
 	done
-	@# A full analysis would cover a second version of Kubernetes. make test-kubevirt checks the types.
-	cd test/kubevirt && $(LINT) --fast-only ./...
+	@# A full analysis would cover further versions of Kubernetes. The modules' tests check the types.
+	for module in test/kubevirt test/cyclonus; do (cd $$module && $(LINT) --fast-only ./...) || exit; done
 
 # The reference CNI plugins are in the image, so they are checked too.
 VULNCHECK = $(GO) run -trimpath golang.org/x/vuln/cmd/govulncheck@v1.10.0 $(VULNFLAGS)
