@@ -200,9 +200,13 @@ func TestLauncherKeepsPCIDevice(t *testing.T) {
 			}
 			r.await("network-status lists the remaining networks", func() bool { return len(r.status("p")) == 3-len(want) })
 			if label == "virt-launcher" {
-				for networks, culprit := range map[string]string{"vf@other": "vf", "neta@net1": "neta"} {
-					r.server.Annotate("default", "p", networksKey, networks)
-					r.awaitEvent("network default/" + culprit + ": needs interface net1 or PCI device 0000:65:00.2")
+				r.server.Annotate("default", "p", networksKey, "vf@other")
+				r.awaitEvent("network default/vf: needs interface net1 or PCI device 0000:65:00.2")
+				// The guest keeps net1 although its network changed, and that delays no other interface.
+				r.server.Annotate("default", "p", networksKey, "neta@net1,neta@extra")
+				r.await("network-status lists the new interface", func() bool { return len(r.status("p")) == 3 })
+				if got := r.calls(); !slices.Equal(got, []string{"pb ADD extra"}) {
+					t.Fatalf("delegate calls %v, want only the ADD of extra", got)
 				}
 			}
 			r.del("p")
