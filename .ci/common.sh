@@ -37,12 +37,25 @@ step() {
 	((status == 0)) || exit 1
 }
 
-# need PACKAGE… installs the Debian packages that are missing.
+# need PACKAGE… installs the Debian packages that are missing. It refuses to install or upgrade
+# systemd and udev, whose scripts change the owners and modes of the host's devices.
 need() {
+	local install=(install -y --no-install-recommends --no-upgrade "$@") plan
 	dpkg -s "$@" >/dev/null 2>&1 && return
 	apt-get -q update
-	DEBIAN_FRONTEND=noninteractive apt-get -q install -y --no-install-recommends --no-upgrade "$@"
+	plan=$(apt-get -s "${install[@]}") || return
+	if grep -E '^Inst (systemd|udev) ' <<<"$plan"; then
+		echo "not installing $*: see above" >&2
+		return 1
+	fi
+	DEBIAN_FRONTEND=noninteractive apt-get -q "${install[@]}"
 }
+
+# unpack DIRECTORY PACKAGE… extracts Debian packages, without their dependencies and scripts.
+unpack() (
+	mkdir -p "$1" && cd "$1" && shift && apt-get -q update && apt-get -qq download "$@" || exit
+	for file in *.deb; do dpkg -x "$file" . || exit; done
+)
 
 # packages installs the tools that docs/development/testing.md lists for tests without a VM.
 packages() {
@@ -51,8 +64,7 @@ packages() {
 	command -v kubectl >/dev/null || need kubernetes-client
 	# Installing the package would start a Prometheus server.
 	if ! command -v promtool >/dev/null; then
-		apt-get -q update
-		(cd "$work" && apt-get -q download prometheus && dpkg -x prometheus_*.deb prometheus)
+		unpack "$work/prometheus" prometheus
 		install "$work/prometheus/usr/bin/promtool" /usr/local/bin/
 	fi
 }
