@@ -136,7 +136,8 @@ fuzz: ## fuzz every target for FUZZTIME, e.g. make fuzz FUZZTIME=10m
 OWN_LINTER := $(CACHE)/bin/golangci-lint
 LINTER     ?= $(OWN_LINTER)
 ACTIONLINT ?= $(RUN) github.com/rhysd/actionlint/cmd/actionlint
-LINT       := GOGC=200 $(abspath $(LINTER)) run
+# The linter's cache holds absolute paths, and gives false findings if checkouts share it.
+LINT       := GOGC=200 GOLANGCI_LINT_CACHE='$(abspath $(CACHE))/lint' $(abspath $(LINTER)) run
 
 .PHONY: lint
 lint: export GOFLAGS := -trimpath -buildvcs=false
