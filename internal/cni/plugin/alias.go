@@ -19,6 +19,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/results"
+	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/statedir"
 	"github.com/weftnet/weft/internal/ipam"
 )
@@ -94,7 +95,7 @@ func runAlias(ctx context.Context, req request, stderr io.Writer) ([]byte, error
 		return nil, cnierr.New(cnierr.Config, object, "ipam.result", "%w", err)
 	}
 	if conf.IPAM.Discard {
-		if err := setDiscarding(req.sandbox.Netns, req.sandbox.IfName, true); err != nil {
+		if err := inNetns(req.sandbox.Netns, func(ns *kernel.Netns) error { return ns.SetDiscarding(req.sandbox.IfName, true) }); err != nil {
 			_, _ = fmt.Fprintf(stderr, "%s: warning: the plugin may announce a migrating VM's addresses too early: %v\n", ipam.Type, err)
 		}
 	}

@@ -40,7 +40,13 @@ func (t *transaction) addSilently(ctx context.Context, a *plan.Attachment, call 
 	if !slices.ContainsFunc(call.Network.Plugins, func(p netconf.Plugin) bool { return p.IPAM == ipam.Type || p.IPAM == ownType }) {
 		return t.runner.Add(ctx, call)
 	}
-	admit, resume := call.Admit, func() error { return setDiscarding(call.Netns, a.IfName, false) }
+	admit, resume := call.Admit, func() error {
+		ns, err := t.podNetns()
+		if err != nil {
+			return nil //nolint:nilerr // without a namespace there is no link
+		}
+		return ns.SetDiscarding(a.IfName, false)
+	}
 	call.Admit = func(plugin int) error { return errors.Join(admit(plugin), resume()) }
 	r, err := t.runner.Add(ctx, call)
 	return r, cmp.Or(err, resume())
@@ -61,19 +67,23 @@ func (t *transaction) replaceIPAM(ctx context.Context, call *delegate.Call) erro
 	return err
 }
 
-func setDiscarding(netns, ifName string, discard bool) error {
-	ns, err := kernel.OpenNetns(netns)
+// inNetns calls f with the namespace at path, for callers that cannot use handler.podNetns.
+func inNetns(path string, f func(*kernel.Netns) error) error {
+	ns, err := kernel.OpenNetns(path)
 	if err != nil {
-		return nil //nolint:nilerr // without a namespace there is no link
+		return err
 	}
 	defer ns.Close()
-	return ns.SetDiscarding(ifName, discard)
+	return f(ns)
 }
 
 // silence keeps a migration's target pod from answering for the VM, which would reset the VM's
 // connections. It precedes the plugins, and goes away with the namespace, so it is not journaled.
 func (t *transaction) silence(ctx context.Context, a *plan.Attachment) {
-	err := setSilent(t.req.sandbox.Netns, a.IfName, true)
+	ns, err := t.podNetns()
+	if err == nil {
+		err = ns.SetSilent(a.IfName, true)
+	}
 	if err == nil {
 		return
 	}
@@ -87,34 +97,20 @@ func (t *transaction) silence(ctx context.Context, a *plan.Attachment) {
 	}
 }
 
-func setSilent(netns, ifName string, silent bool) error {
-	ns, err := kernel.OpenNetns(netns)
-	if err != nil {
-		return err
-	}
-	defer ns.Close()
-	return ns.SetSilent(ifName, silent)
-}
-
 // yieldToTarget prepares a launcher for being the source of a migration. Only on the primary interface do
 // KubeVirt's bindings leave the VM's address with the pod, which outlives the VM's departure.
 func (t *transaction) yieldToTarget(a *plan.Attachment) {
 	if !a.Default || a.IPAM == nil || !a.IPAM.VM {
 		return
 	}
-	if err := yield(t.req.sandbox.Netns, a.IfName); err != nil {
+	ns, err := t.podNetns()
+	if err == nil {
+		err = ns.Yield(a.IfName)
+	}
+	if err != nil {
 		t.log.warn(fmt.Sprintf("network %s, interface %s: this pod may interrupt the VM's connections after a migration: %v; "+
 			"the node needs Linux 5.16 with CONFIG_NF_TABLES_NETDEV and CONFIG_NETFILTER_EGRESS", a.Network, a.IfName, err))
 	}
-}
-
-func yield(netns, ifName string) error {
-	ns, err := kernel.OpenNetns(netns)
-	if err != nil {
-		return err
-	}
-	defer ns.Close()
-	return ns.Yield(ifName)
 }
 
 // unsilenceLater starts the process that ends the silences when the VM has arrived. Without it, a silence
@@ -173,12 +169,17 @@ func linksAt(netns string, ifNames []string) map[string]kernel.LinkID {
 }
 
 // takeOver lets the pod in which the VM has arrived use the interfaces.
-func takeOver(netns string, ifNames []string, primary string, announce bool) (err error) {
+func takeOver(netns string, ifNames []string, primary string, announce bool) error {
+	ns, err := kernel.OpenNetns(netns)
+	if err != nil {
+		return err
+	}
+	defer ns.Close()
 	for _, name := range ifNames {
 		if name == primary {
-			_ = yield(netns, name) // forgets what the source announced; ADD has reported any failure
+			_ = ns.Yield(name) // forgets what the source announced; ADD has reported any failure
 		}
-		err = errors.Join(err, setSilent(netns, name, false))
+		err = errors.Join(err, ns.SetSilent(name, false))
 	}
 	if announce {
 		err = errors.Join(err, cmdAnnounce(netns, ifNames))

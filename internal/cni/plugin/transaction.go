@@ -20,6 +20,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/cni/results"
 	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/ipam"
 )
 
@@ -305,7 +306,8 @@ func (t *transaction) undoAttachment(ctx context.Context, left, i int, s *record
 		t.reportAbandoned(s, a, err)
 	}
 	if netns := recordedNetns(s); a.Silent() && netns != "" {
-		_ = setSilent(netns, a.IfName, false) // for the next link with this name; if nftables fails, there is no silence
+		// For the next link with this name. If nftables fails, there is no silence.
+		_ = inNetns(netns, func(ns *kernel.Netns) error { return ns.SetSilent(a.IfName, false) })
 	}
 	// A leftover file is harmless, and the next ADD replaces it.
 	if err := devices.RemoveInfo(t.conf, a.Attachment); err != nil {
