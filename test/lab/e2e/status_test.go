@@ -13,7 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/watch"
 
 	"github.com/weftnet/weft/internal/kube/nodereport"
 )
@@ -47,7 +47,7 @@ func TestStatus(t *testing.T) {
 	if d := cmp.Diff(map[string]float64{patchStatus: 1, createEvent: 3}, requestDelta(before, r.requests())); d != "" {
 		t.Errorf("requests of an ADD (-want +got):\n%s", d)
 	}
-	if got := written(); len(got) != 1 {
+	if got := written(r.get("counted")); len(got) != 1 {
 		t.Errorf("network-status was written %d times: %q", len(got), got)
 	}
 	r.step("one pod write for an ADD")
@@ -121,29 +121,41 @@ func (r *rig) settled() {
 	})
 }
 
-// writes watches a pod. The returned function stops the watch and returns the successive values of
-// network-status.
-func (r *rig) writes(pod string) func() []string {
+// writes starts watching for a pod. The returned function returns the successive values of its
+// network-status up to the given version.
+func (r *rig) writes(pod string) func(last *corev1.Pod) []string {
 	r.t.Helper()
-	w, err := r.kube.CoreV1().Pods(r.ns).Watch(r.t.Context(), metav1.ListOptions{
-		FieldSelector: fields.OneTermEqualSelector("metadata.name", pod).String(),
-	})
+	changes := r.watchPod(pod)
+	return func(last *corev1.Pod) []string {
+		r.t.Helper()
+		var all []string
+		for e := range changes.ResultChan() {
+			p, ok := e.Object.(*corev1.Pod)
+			if !ok {
+				r.t.Fatalf("watch pod %s: %v", pod, e.Object)
+			}
+			if status := p.Annotations[statusAnnotation]; status != "" {
+				all = append(all, status)
+			}
+			if p.ResourceVersion == last.ResourceVersion {
+				return slices.Compact(all)
+			}
+		}
+		r.t.Fatalf("the watch of pod %s ended before version %s", pod, last.ResourceVersion)
+		return nil
+	}
+}
+
+// watchPod watches a pod until the test ends. Without a resource version, the API server would wait
+// for its cache to reach etcd's version, which can time out with an etcd that reports no progress.
+func (r *rig) watchPod(name string) watch.Interface {
+	r.t.Helper()
+	w, err := r.kube.CoreV1().Pods(r.ns).Watch(r.t.Context(), metav1.ListOptions{FieldSelector: "metadata.name=" + name, ResourceVersion: "0"})
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	all, done := []string{}, make(chan struct{})
-	go func() {
-		defer close(done)
-		last := ""
-		for e := range w.ResultChan() {
-			p, ok := e.Object.(*corev1.Pod)
-			if ok && p.Annotations[statusAnnotation] != last {
-				last = p.Annotations[statusAnnotation]
-				all = append(all, last)
-			}
-		}
-	}()
-	return func() []string { w.Stop(); <-done; return all }
+	r.t.Cleanup(w.Stop)
+	return w
 }
 
 // wantStatus builds the expected network-status from the kernel's state. pairs alternates network and

@@ -317,11 +317,7 @@ const grace = time.Minute
 func (r *rig) deleteGracefully(pod *corev1.Pod) {
 	r.t.Helper()
 	pods := r.kube.CoreV1().Pods(r.ns)
-	changes, err := pods.Watch(r.t.Context(), metav1.ListOptions{FieldSelector: "metadata.name=" + pod.Name})
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	defer changes.Stop()
+	changes := r.watchPod(pod.Name)
 	if err := pods.Delete(r.t.Context(), pod.Name, metav1.DeleteOptions{}); err != nil {
 		r.t.Fatal(err)
 	}
