@@ -30,9 +30,7 @@ type ipamRig struct {
 
 func newIPAMRig(t *testing.T) *ipamRig {
 	t.Helper()
-	if len(lab.Cluster(t).Nodes()) < 2 {
-		t.Skip("needs NODES=2")
-	}
+	needTwoNodes(t)
 	r := &ipamRig{rig: newRig(t), cli: lab.Program(t, "weft")}
 	var err error
 	if r.store, err = lease.Connect(r.cp.Config()); err != nil {

@@ -179,3 +179,10 @@ func inside(t *testing.T, network string) []string {
 	}
 	return all
 }
+
+func needTwoNodes(t *testing.T) {
+	t.Helper()
+	if len(lab.Cluster(t).Nodes()) < 2 {
+		t.Skip("needs NODES=2")
+	}
+}

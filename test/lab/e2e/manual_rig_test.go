@@ -27,9 +27,7 @@ type manualRig struct {
 // newManualRig gives the nodes' data links the name that the page uses.
 func newManualRig(t *testing.T, link string) *manualRig {
 	t.Helper()
-	if len(lab.Cluster(t).Nodes()) < 2 {
-		t.Skip("needs NODES=2")
-	}
+	needTwoNodes(t)
 	r := &manualRig{rig: newRig(t)}
 	r.sh = lab.NewShell(t, r.ns)
 	r.withoutManifests()
