@@ -61,6 +61,9 @@ func (cp *ControlPlane) InsideURL() string {
 // Root returns the repository root.
 func (cp *ControlPlane) Root() string { return cp.builder.Root }
 
+// PID returns the host's ID of the process that starts the control plane's components.
+func (cp *ControlPlane) PID() int { return cp.box.PID() }
+
 // Script runs a shell script in the control plane's network namespace.
 func (cp *ControlPlane) Script(ctx context.Context, text string) error {
 	return cp.script(ctx, "script", text)

@@ -10,6 +10,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/weftnet/weft/test/lab"
 )
 
 // samples holds each contender's times.
@@ -63,7 +65,7 @@ func (s samples) rows(work string, addLimit, delLimit float64) []row {
 // quantile returns the nearest-rank quantile q (0 to 1) in milliseconds.
 func quantile(times []time.Duration, q float64) float64 {
 	rank := max(int(math.Ceil(q*float64(len(times)))), 1)
-	return float64(slices.Sorted(slices.Values(times))[rank-1]) / float64(time.Millisecond)
+	return milliseconds(slices.Sorted(slices.Values(times))[rank-1])
 }
 
 // single measures one pod at a time.
@@ -111,7 +113,7 @@ func (b *bench) burst(ctx context.Context) error {
 	work := fmt.Sprintf("%d pods at once, 2 networks", b.width)
 	cycle := func(n *node) (cycles, error) { return n.cycle(ctx, b.width, macvlans(2)) }
 	return b.withCluster(ctx, false, func(c *cluster) error {
-		nodes, err := c.startNodes(ctx, contenders()...)
+		nodes, err := c.startNodes(ctx, append(contenders(), contender{released, lab.WeftConf, (*node).installReleased})...)
 		if err != nil {
 			return err
 		}
@@ -129,7 +131,13 @@ func (b *bench) burst(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		b.add(s.rows(work, 0.75, 0.9)...)
+		b.add(s.rows(work, noise, 0.9)...)
+		b.add(s.row(work+": CPU per ADD", func(c cycles) float64 { return medianOf(c.add.cpu, usage.total) }).charted(),
+			weftRow(work+": CPU of `weft-cni` and agent per ADD, ratio to 0.2.0", "", ownRatio(s[weft].add.cpu, s[released].add.cpu)).limit(1.1))
+		b.cpu = map[column]usage{}
+		for who, c := range s {
+			b.cpu[who] = medianUsage(c.add.cpu)
+		}
 		retries, daemons := newRow(work+": failed ADDs", ""), newRow(work+": daemon's peak RSS", "MiB")
 		for _, n := range nodes {
 			retries.Values[n.column] = float64(n.retries.Load())

@@ -8,7 +8,9 @@ import (
 	"encoding/xml"
 	"errors"
 	"fmt"
+	"math"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -61,9 +63,9 @@ func TestFailedPartKeepsOtherResults(t *testing.T) {
 		host, parts, rows, incomplete string
 		fails                         bool
 	}{
-		{"a", "single", "single", "`burst` `pods`", false},
-		{"a", "burst,pods", "single burst pods", "`burst` `nads`", true},
-		{"b", "pods", "pods", "`single` `burst` `nads`", false},
+		{"a", "single", "single", "`burst` `large` `pods`", false},
+		{"a", "burst,pods", "single burst pods", "`burst` `large` `nads`", true},
+		{"b", "pods", "pods", "`single` `burst` `large` `nads`", false},
 	} {
 		o, errFlags := parseFlags([]string{"-docs", dir, "-parts", c.parts})
 		r, err := loadReport(dir, c.host)
@@ -207,5 +209,38 @@ func TestCPUModel(t *testing.T) {
 	}
 	if got := cpuModel([]byte("processor\t: 0\n")); got != "" {
 		t.Errorf("got %q", got)
+	}
+}
+
+// A shell that only waits for a busy child has little CPU time of its own.
+func TestExitTimes(t *testing.T) {
+	cmd := exec.CommandContext(t.Context(), "sh", "-c", `(i=0; while [ $i -lt 100000 ]; do i=$((i+1)); done); exit 0`)
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	own, descendants, err := exitTimes(cmd.Process.Pid)
+	if !slices.Contains(childrenOf(os.Getpid()), cmd.Process.Pid) {
+		t.Error("the child is not listed")
+	}
+	if err := errors.Join(err, cmd.Wait()); err != nil {
+		t.Fatal(err)
+	}
+	total := milliseconds(cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime())
+	if own <= 0 || own >= descendants || math.Abs(own+descendants-total) > 1 {
+		t.Errorf("got %v ms and %v ms of the descendants, of %v ms in all", own, descendants, total)
+	}
+	if waited, err := childrenTime(os.Getpid()); err != nil || waited < total-20 {
+		t.Errorf("the children used %v ms (error %v), want at least %v", waited, err, total)
+	}
+}
+
+func TestCPUFigures(t *testing.T) {
+	now := []usage{usage{30, 140, 20, 70}.perPod(usage{10, 20, 10, 10}, 2), {40, 0, 20, 0}, {9, 61, 6, 31}}
+	before := []usage{{CNI: 10}, {CNI: 20, Daemon: 20}, {Daemon: 3}}
+	if got := ownRatio(now, before); got != 1.5 {
+		t.Errorf("got the ratio %v, want 1.5, the median of the runs' ratios", got)
+	}
+	if got, want := cpuTable(map[column]usage{released: medianUsage(now)}), "| Weft 0.2.0 | 10.0 | 60.0 | 6.0 | 30.0 |\n"; !strings.HasSuffix(got, want) {
+		t.Errorf("the table does not end in %q:\n%s", want, got)
 	}
 }

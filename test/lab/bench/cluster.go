@@ -34,6 +34,7 @@ type cluster struct {
 	client   *kubernetes.Clientset
 	dir      string // on a real disk
 	kubelets bool
+	servers  []int             // the control plane's processes
 	networks map[string]string // the NADs' configurations by name
 }
 
@@ -60,6 +61,7 @@ func (b *bench) withCluster(ctx context.Context, kubelets bool, f func(*cluster)
 }
 
 func (c *cluster) prepare(ctx context.Context) (err error) {
+	c.servers = childrenOf(c.PID())
 	config := c.Config()
 	config.QPS, config.ContentType = -1, runtime.ContentTypeProtobuf
 	if c.client, err = kubernetes.NewForConfig(config); err != nil {

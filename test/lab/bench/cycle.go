@@ -81,7 +81,7 @@ func (n *node) deletePods(ctx context.Context, pods []pod) error {
 func (n *node) attach(ctx context.Context, p pod) (err error) {
 	for attempt := range time.Duration(10) {
 		for i, network := range p.calls {
-			if _, err = n.CNI(nil).AddNetworkList(ctx, network, p.arguments(i)); err != nil {
+			if _, err = n.CNI(n.account).AddNetworkList(ctx, network, p.arguments(i)); err != nil {
 				break
 			}
 		}
@@ -100,7 +100,7 @@ func (n *node) attach(ctx context.Context, p pod) (err error) {
 
 func (n *node) detach(ctx context.Context, p pod) error {
 	for i, network := range slices.Backward(p.calls) {
-		if err := n.CNI(nil).DelNetworkList(ctx, network, p.arguments(i)); err != nil {
+		if err := n.CNI(n.account).DelNetworkList(ctx, network, p.arguments(i)); err != nil {
 			return err
 		}
 	}
@@ -108,10 +108,14 @@ func (n *node) detach(ctx context.Context, p pod) error {
 }
 
 // timing holds the durations of successful calls, and of the batches that they were part of.
-type timing struct{ calls, batches []time.Duration }
+type timing struct {
+	calls, batches []time.Duration
+	cpu            []usage // per pod, for each batch of a cycle
+}
 
 func (t *timing) merge(other timing) {
 	t.calls, t.batches = append(t.calls, other.calls...), append(t.batches, other.batches...)
+	t.cpu = append(t.cpu, other.cpu...)
 }
 
 // each calls f for all items, width at a time, and returns the first error.
@@ -150,16 +154,13 @@ func (n *node) cycle(ctx context.Context, count int, networks []string) (c cycle
 	if err != nil {
 		return c, err
 	}
-	if c.add, err = each(ctx, pods, count, n.attach); err != nil {
+	if c.add, err = n.batch(ctx, pods, n.attach); err != nil {
 		return c, err
 	}
 	if err := n.verify(ctx, count, len(networks)); err != nil {
 		return c, err
 	}
-	if err := n.settle(ctx, count); err != nil {
-		return c, err
-	}
-	if c.del, err = each(ctx, pods, count, n.detach); err != nil {
+	if c.del, err = n.batch(ctx, pods, n.detach); err != nil {
 		return c, err
 	}
 	if left := n.reserved(); left != 0 {
@@ -168,12 +169,17 @@ func (n *node) cycle(ctx context.Context, count int, networks []string) (c cycle
 	return c, n.deletePods(ctx, pods)
 }
 
-// settle lets the node send the events of a burst, which would otherwise slow down its DELs.
-func (n *node) settle(ctx context.Context, pods int) (err error) {
-	if pods > 1 {
+// batch calls f for all pods at once. After several pods it lets the node send their events, which count
+// as CPU time of this batch, and would otherwise slow down the next.
+func (n *node) batch(ctx context.Context, pods []pod, f func(context.Context, pod) error) (timing, error) {
+	before, errBefore := n.used()
+	t, err := each(ctx, pods, len(pods), f)
+	if err == nil && len(pods) > 1 {
 		_, err = n.newRequests(ctx)
 	}
-	return err
+	after, errAfter := n.used()
+	t.cpu = []usage{after.perPod(before, len(pods))}
+	return t, errors.Join(errBefore, err, errAfter)
 }
 
 // reserved returns the number of addresses that host-local holds.

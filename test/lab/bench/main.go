@@ -45,6 +45,7 @@ func parts() []part {
 	return []part{
 		{"single", (*bench).single},
 		{"burst", (*bench).burst},
+		{"large", (*bench).largeNodes},
 		{"pods", (*bench).runningPods},
 		{"nads", (*bench).manyNADs},
 		{"ipam", (*bench).allocation},
@@ -75,7 +76,7 @@ func parseFlags(args []string) (o options, err error) {
 	}
 	f := flag.NewFlagSet("bench", flag.ExitOnError)
 	selected := f.String("parts", strings.Join(names, ","), "`parts` to measure; the page keeps this host's earlier results for the others")
-	f.IntVar(&o.runs, "runs", 100, "measured `runs` with one pod; half as many for IPAM, a fifth with 8 networks")
+	f.IntVar(&o.runs, "runs", 100, "measured `runs` with one pod; half as many for IPAM, a fifth with 8 networks or a large node")
 	f.IntVar(&o.warmup, "warmup", 2, "discarded `runs` before them")
 	f.IntVar(&o.bursts, "bursts", 7, "measured `runs` with many pods at once")
 	f.IntVar(&o.width, "width", 50, "`number` of concurrent ADDs or DELs")
@@ -113,8 +114,10 @@ type bench struct {
 	options
 	builder      build.Builder
 	weft, multus build.Set
-	dir          string // on a real disk
-	rows         []row  // of the current part
+	released     build.Release
+	dir          string           // on a real disk
+	rows         []row            // of the current part
+	cpu          map[column]usage // of the current part, if it has a table of CPU times
 	// busy measures how many cores are in use.
 	busy func(context.Context) (float64, error)
 }
@@ -158,6 +161,11 @@ func (b *bench) build(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	if slices.Contains(b.parts, "burst") {
+		if b.released, err = b.builder.Release(ctx, releasedCommit); err != nil {
+			return err
+		}
+	}
 	b.multus, err = b.builder.Multus(ctx)
 	return err
 }
@@ -192,7 +200,7 @@ func (b *bench) measure(ctx context.Context, r *report, all []part) error {
 		}
 		fmt.Println("bench: measuring", p.name)
 		start := time.Now()
-		b.rows = nil
+		b.rows, b.cpu = nil, nil
 		limited, cancel := context.WithTimeout(ctx, b.timeout)
 		err = p.measure(b, limited)
 		if err != nil && limited.Err() != nil {
@@ -202,7 +210,7 @@ func (b *bench) measure(ctx context.Context, r *report, all []part) error {
 		if ctx.Err() != nil {
 			return errors.Join(append(errs, context.Cause(ctx))...)
 		}
-		r.Parts[p.name] = results{Load: load, Rows: b.rows, Failed: err != nil}
+		r.Parts[p.name] = results{Load: load, Rows: b.rows, CPU: b.cpu, Failed: err != nil}
 		if err != nil {
 			fmt.Printf("bench: %s failed: %v\n", p.name, err)
 			errs = append(errs, fmt.Errorf("part %s failed; repeat it with -parts %[1]s", p.name))
@@ -210,7 +218,7 @@ func (b *bench) measure(ctx context.Context, r *report, all []part) error {
 		if b.check && slices.ContainsFunc(b.rows, row.missed) {
 			errs = append(errs, fmt.Errorf("part %s missed a target", p.name))
 		}
-		fmt.Printf("%sbench: %s took %.0f s\n", table(b.rows), p.name, time.Since(start).Seconds())
+		fmt.Printf("%s%sbench: %s took %.0f s\n", table(b.rows), cpuTable(b.cpu), p.name, time.Since(start).Seconds())
 		errs = append(errs, r.save(b.docs))
 	}
 	return errors.Join(append(errs, r.save(b.docs))...) // without parts, this only rewrites the page

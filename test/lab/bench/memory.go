@@ -58,7 +58,7 @@ func (n *node) sampleRSS(ctx context.Context) func() float64 {
 // which reports its parent's memory.
 func residentPages(stat string) int {
 	const flagsField, rssField, forkedWithoutExec = 6, 21, 0x40
-	fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:])
+	fields := statFields(stat)
 	if len(fields) <= rssField {
 		return 0
 	}

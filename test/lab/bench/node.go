@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/containernetworking/cni/libcni"
@@ -40,6 +41,10 @@ type node struct {
 	attached   int      // number of pods that runs for a rate have left attached
 	audited    int      // offset in the audit log
 	retries    atomic.Int64
+
+	mu       sync.Mutex
+	calls    usage // of all CNI calls
+	errCalls error // from measuring them
 }
 
 // startNodes starts one node for each contender.

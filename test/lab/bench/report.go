@@ -26,9 +26,10 @@ type report struct {
 }
 
 type results struct {
-	Load   float64 `json:"load"` // cores in use before the part
-	Failed bool    `json:"failed,omitempty"`
-	Rows   []row   `json:"rows"`
+	Load   float64          `json:"load"` // cores in use before the part
+	Failed bool             `json:"failed,omitempty"`
+	Rows   []row            `json:"rows"`
+	CPU    map[column]usage `json:"cpu,omitempty"`
 }
 
 // loadReport returns the report in dir, or an empty one unless it is from the same host.
@@ -58,9 +59,9 @@ func (r *report) save(dir string) error {
 		return nil
 	}
 	var fields struct {
-		Host, Table string
-		Load        float64
-		Incomplete  []string
+		Host, Table, CPU string
+		Load             float64
+		Incomplete       []string
 	}
 	var rows []row
 	for _, p := range parts() {
@@ -70,7 +71,7 @@ func (r *report) save(dir string) error {
 		}
 		rows, fields.Load = append(rows, measured.Rows...), max(fields.Load, measured.Load)
 	}
-	fields.Host, fields.Table = r.Host, table(rows)
+	fields.Host, fields.Table, fields.CPU = r.Host, table(rows), cpuTable(r.Parts["burst"].CPU)
 	var page strings.Builder
 	stored, err := json.MarshalIndent(r, "", "  ")
 	if err := errors.Join(err, template.Must(template.New("").Parse(pageTemplate)).Execute(&page, fields), os.MkdirAll(dir, 0o755)); err != nil {

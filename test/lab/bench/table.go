@@ -21,6 +21,7 @@ const (
 
 	// These are measured, but have no column in the table.
 	concurrent column = "Weft with concurrentPlugins"
+	released   column = "Weft 0.2.0"
 	static     column = "static"
 )
 
