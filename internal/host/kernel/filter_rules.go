@@ -179,11 +179,18 @@ func (w *filterWriter) peers(all filter.Ranges) (matches [2][][]byte) {
 	return matches
 }
 
+// set adds a set of addresses. It is a hash set if possible, which the kernel fills several times as fast
+// as a set of intervals.
 func (w *filterWriter) set(f ipFamily, ranges filter.Ranges) (name string) {
 	const perMessage = 500 // an attribute holds 64 KiB
 	w.sets++
 	name = fmt.Sprint("peers", w.sets)
-	w.add(unix.NFT_MSG_NEWSET, stringAttr(unix.NFTA_SET_NAME, name), numberAttr(unix.NFTA_SET_ID, w.sets), numberAttr(unix.NFTA_SET_FLAGS, unix.NFT_SET_INTERVAL),
+	addresses, hashed := fewAddresses(ranges)
+	kind := numberAttr(unix.NFTA_SET_FLAGS, unix.NFT_SET_INTERVAL)
+	if hashed {
+		ranges, kind = addresses, nested(unix.NFTA_SET_DESC, numberAttr(unix.NFTA_SET_DESC_SIZE, uint32(len(addresses))))
+	}
+	w.add(unix.NFT_MSG_NEWSET, stringAttr(unix.NFTA_SET_NAME, name), numberAttr(unix.NFTA_SET_ID, w.sets), kind,
 		numberAttr(unix.NFTA_SET_KEY_TYPE, f.setType), numberAttr(unix.NFTA_SET_KEY_LEN, f.size))
 	// Elements differ only in their address, which comes last.
 	key := nested(unix.NFTA_SET_ELEM_KEY, bytesAttr(unix.NFTA_DATA_VALUE, make([]byte, f.size)))
@@ -194,13 +201,26 @@ func (w *filterWriter) set(f ipFamily, ranges filter.Ranges) (name string) {
 		elements = elements[:0]
 		for _, r := range part {
 			elements = append(append(elements, start...), r.From.AsSlice()...)
-			if next := r.To.Next(); next.IsValid() {
+			if next := r.To.Next(); next.IsValid() && !hashed {
 				elements = append(append(elements, end...), next.AsSlice()...)
 			}
 		}
 		w.add(unix.NFT_MSG_NEWSETELEM, stringAttr(unix.NFTA_SET_ELEM_LIST_SET, name), nested(unix.NFTA_SET_ELEM_LIST_ELEMENTS, elements))
 	}
 	return name
+}
+
+// fewAddresses splits ranges into single addresses, unless those outnumber the ranges' ends.
+func fewAddresses(ranges filter.Ranges) (single []filter.Range, ok bool) {
+	for _, r := range ranges {
+		for a := r.From; a.IsValid() && !r.To.Less(a); a = a.Next() {
+			if len(single) == 2*len(ranges) {
+				return nil, false
+			}
+			single = append(single, filter.Range{From: a, To: a})
+		}
+	}
+	return single, true
 }
 
 func accept() []byte { return verdictFor(1, "") } // NF_ACCEPT

@@ -272,16 +272,22 @@ func scattered(n int) (all []string) {
 	return all
 }
 
+// The width of the last range decides between a hash set and a set of intervals.
 func TestLargeSetIsComplete(t *testing.T) {
-	f := newFiltered(t)
-	ingress := allow(unix.IPPROTO_UDP, 80, 81, append(scattered(3000), "10.0.0.1")...)
-	ingress[0].Peers = append(ingress[0].Peers, filter.Everywhere()[1]) // a range without an end
-	f.set(ingress, nil)
-	for _, ends := range [][2]net.Conn{f.udp("10.0.0.1:1000", "10.0.0.2:80"), f.udp("[fd00::3]:1000", "[fd00::2]:80")} {
-		f.passes("the last peer", ends[0], ends[1])
+	for _, from := range []string{"10.0.0.0", "9.255.0.0"} {
+		t.Run(from, func(t *testing.T) {
+			f := newFiltered(t)
+			ingress := allow(unix.IPPROTO_UDP, 80, 81, scattered(3000)...)
+			last := filter.Range{From: netip.MustParseAddr(from), To: netip.MustParseAddr("10.0.0.1")}
+			ingress[0].Peers = append(ingress[0].Peers, last, filter.Everywhere()[1]) // a range without an end
+			f.set(ingress, nil)
+			for _, ends := range [][2]net.Conn{f.udp("10.0.0.1:1000", "10.0.0.2:80"), f.udp("[fd00::3]:1000", "[fd00::2]:80")} {
+				f.passes("the last peer", ends[0], ends[1])
+			}
+			other := f.udp("10.0.0.3:1000", "10.0.0.2:81")
+			f.blocked("another host", filter.Ingress, other[0], other[1])
+		})
 	}
-	other := f.udp("10.0.0.3:1000", "10.0.0.2:81")
-	f.blocked("another host", filter.Ingress, other[0], other[1])
 }
 
 func TestFilterRemovesOnlyPolicyTables(t *testing.T) {
