@@ -8,9 +8,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -32,26 +32,27 @@ type HostLink struct {
 }
 
 // LinkTable caches the links of the caller's namespace, and needs no capability. The zero value is ready
-// for use by one goroutine.
+// for use. Only one goroutine may call Update.
 type LinkTable struct {
-	changes *os.File // notifications that Update has not read yet
-	links   map[int]*HostLink
-	listed  time.Time // zero if links may be incomplete
+	links  map[int]*HostLink
+	listed time.Time // zero if links may be incomplete
+
+	mu      sync.Mutex
+	changes *os.File     // notifications that are not in changed yet
+	changed map[int]bool // by index; 0 stands for all links
 }
 
 // Update reads the links that have changed, and returns all by index. The result includes every change
 // that was notified before the call, and is valid until the next call.
-func (t *LinkTable) Update() (_ map[int]*HostLink, err error) {
-	if t.changes == nil {
-		if t.changes, err = subscribe(unix.NETLINK_ROUTE, unix.RTMGRP_LINK); err != nil {
-			return nil, fmt.Errorf("watch the host's links: %w", err)
-		}
+func (t *LinkTable) Update() (map[int]*HostLink, error) {
+	changed, err := t.takeChanged()
+	if err != nil {
+		return nil, fmt.Errorf("watch the host's links: %w", err)
 	}
-	changed := t.changed()
-	if time.Since(t.listed) >= relistInterval {
-		changed, t.links, t.listed = []int{0}, map[int]*HostLink{}, time.Now()
+	if changed[0] || time.Since(t.listed) >= relistInterval {
+		changed, t.links, t.listed = map[int]bool{0: true}, map[int]*HostLink{}, time.Now()
 	}
-	for _, index := range changed {
+	for index := range changed {
 		delete(t.links, index)
 		if err := t.read(index); err != nil && !errors.Is(err, unix.ENODEV) {
 			t.listed = time.Time{}
@@ -63,21 +64,36 @@ func (t *LinkTable) Update() (_ map[int]*HostLink, err error) {
 
 // changed returns the indices in the queued notifications. Their content is not used, because those of
 // bridge ports and wireless links are partial.
-func (t *LinkTable) changed() []int {
-	indices := map[int]bool{}
+func (t *LinkTable) takeChanged() (changed map[int]bool, err error) {
+	t.Collect()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.changes == nil {
+		t.changes, err = subscribe(unix.NETLINK_ROUTE, unix.RTMGRP_LINK)
+	}
+	changed, t.changed = t.changed, map[int]bool{}
+	return changed, err
+}
+
+// Collect notes which links the queued notifications name, for the next Update. Call it as they arrive: a
+// few new pods fill the queue, and Update must then list all links. Their content is not used, because
+// those of bridge ports and wireless links are partial.
+func (t *LinkTable) Collect() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	var header [unix.SizeofNlMsghdr + unix.SizeofIfInfomsg]byte
-	for {
+	for t.changes != nil {
 		switch _, _, err := unix.Recvfrom(int(t.changes.Fd()), header[:], unix.MSG_DONTWAIT); {
 		case err == nil:
 			const indexOffset = unix.SizeofNlMsghdr + 4
-			indices[int(binary.NativeEndian.Uint32(header[indexOffset:]))] = true
+			t.changed[int(binary.NativeEndian.Uint32(header[indexOffset:]))] = true
 		case errors.Is(err, unix.EAGAIN):
-			return slices.Collect(maps.Keys(indices))
+			return
 		case errors.Is(err, unix.ENOBUFS): // notifications were dropped; the others are still queued
-			t.listed = time.Time{}
+			t.changed[0] = true
 		default:
-			t.listed = time.Time{}
-			return nil
+			t.changed[0] = true
+			return
 		}
 	}
 }
@@ -107,7 +123,7 @@ func (t *LinkTable) read(index int) error {
 	return err
 }
 
-// Close ends the subscription.
+// Close ends the subscription. Call it after the last Collect.
 func (t *LinkTable) Close() { _ = t.changes.Close() } // only read from; may be nil
 
 // WatchLinks is Host.Watch for only the links of the caller's namespace. It needs no capability.

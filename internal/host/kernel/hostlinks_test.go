@@ -45,3 +45,33 @@ func TestLinkTableEqualsAFreshListingAfterEachChange(t *testing.T) {
 		}
 	}
 }
+
+func TestCollectedChangesNeedNoListing(t *testing.T) {
+	kerneltest.NeedIP(t)
+	run := func(script string) {
+		if out, err := exec.Command("sh", "-ec", script).CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v: %s", script, err, out)
+		}
+	}
+	var table kernel.LinkTable
+	defer table.Close()
+	run("ip link add te type veth peer name tf")
+	defer run("ip link del te")
+	links, err := table.Update()
+	must(t, err)
+	loopback := links[1]
+	for range 30 { // together, these would overflow the socket
+		run("seq -f 'link set te mtu %g' 1000 1020 | ip -batch -")
+		table.Collect()
+	}
+	links, err = table.Update()
+	must(t, err)
+	if links[1] != loopback {
+		t.Error("an unchanged link was read again")
+	}
+	for _, l := range links {
+		if l.Name == "te" && l.MTU != 1020 {
+			t.Errorf("the changed link has the MTU %d, want 1020", l.MTU)
+		}
+	}
+}

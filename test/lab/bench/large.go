@@ -29,9 +29,7 @@ func (b *bench) largeNodes(ctx context.Context) error {
 			const name = "%s: CPU of `weft-cni` and agent per %s, ratio to a small node"
 			b.add(weftRow(fmt.Sprintf(name, large, "ADD"), "", ownRatio(s[large].add.cpu, s[weft].add.cpu)).limit(1.1),
 				weftRow(fmt.Sprintf(name, large, "DEL"), "", ownRatio(s[large].del.cpu, s[weft].del.cpu)).limit(1.1))
-			fmt.Printf("bench: %s: ADD %+.1f, DEL %+.1f\n", large, medianUsage(s[large].add.cpu), medianUsage(s[large].del.cpu))
 		}
-		fmt.Printf("bench: small node: ADD %+.1f, DEL %+.1f\n", medianUsage(s[weft].add.cpu), medianUsage(s[weft].del.cpu))
 		return nil
 	})
 }

@@ -163,10 +163,12 @@ func (w *Watcher) Fault(s *recordwatch.Sandbox, ifName string) (string, cause.ID
 
 // Run follows the host's links until ctx is canceled.
 func (w *Watcher) Run(ctx context.Context) error {
+	var table kernel.LinkTable
+	defer table.Close()
 	var group sync.WaitGroup
 	defer group.Wait()
 	group.Go(func() {
-		if err := kernel.WatchLinks(ctx, w.Wake); err != nil {
+		if err := kernel.WatchLinks(ctx, func() { table.Collect(); w.Wake() }); err != nil {
 			w.log.Warn("cannot follow the host's links; checking them once a minute", "error", err)
 		}
 	})
@@ -175,8 +177,6 @@ func (w *Watcher) Run(ctx context.Context) error {
 	case <-ctx.Done():
 		return nil
 	}
-	var table kernel.LinkTable
-	defer table.Close()
 	synced := sync.OnceFunc(func() { close(w.synced) })
 	for {
 		// The records are read first, so that the table has the host link of every interface that still exists.
