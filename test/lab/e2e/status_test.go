@@ -6,6 +6,7 @@ package e2e_test
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -22,20 +23,21 @@ import (
 // reads. DEL makes no API request at all.
 func TestStatus(t *testing.T) {
 	r := newRig(t)
-	r.wait("the report of a ready agent, which is also a patch of pods/status", func() error {
-		agent, err := r.agentPod()
-		if err != nil {
-			return err
-		}
-		if report := nodereport.Parse(agent.Annotations); report == nil || len(report.Problems) > 0 || report.HostLinks == nil {
-			return fmt.Errorf("got %+v", report)
-		}
-		return nil
-	})
 	r.nad("bridge", bridgeConfig)
 	r.nad("data", dataConfig)
 	r.create("first", "bridge, data")
 	r.running("first") // the NADs are now cached
+	r.wait("the report of the new bridge, which is also a patch of pods/status", func() error {
+		agent, err := r.agentPod()
+		if err != nil {
+			return err
+		}
+		report := nodereport.Parse(agent.Annotations)
+		if report == nil || len(report.Problems) > 0 || report.HostLinks == nil || !slices.Contains(slices.Collect(maps.Keys(report.Bridges)), "e2e0") {
+			return fmt.Errorf("got %+v", report)
+		}
+		return nil
+	})
 	r.addedInterfaces("first", "eth0", "net1", "net2")
 	r.settled()
 	before := r.requests()
