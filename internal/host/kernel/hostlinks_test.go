@@ -4,7 +4,9 @@
 package kernel_test
 
 import (
+	"fmt"
 	"os/exec"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -14,54 +16,67 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
 
+// onHost runs ip(8) commands that are separated by semicolons. It uses no shell, because the lab VM's
+// would prefer its own, limited ip.
+func onHost(t *testing.T, commands string) {
+	t.Helper()
+	cmd := exec.Command("ip", "-batch", "-")
+	cmd.Stdin = strings.NewReader(strings.ReplaceAll(commands, ";", "\n") + "\n")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%.200s: %v: %s", commands, err, out)
+	}
+}
+
+// changeMTU returns commands that change a link's MTU n times, the last time to 1000+n.
+func changeMTU(link string, n int) string {
+	var commands strings.Builder
+	for i := range n {
+		fmt.Fprintf(&commands, "link set %s mtu %d;", link, 1001+i)
+	}
+	return commands.String()
+}
+
 func TestLinkTableEqualsAFreshListingAfterEachChange(t *testing.T) {
 	kerneltest.NeedIP(t)
 	var table kernel.LinkTable
 	defer table.Close()
 	for _, script := range []string{
-		"true",
-		"ip link add tbr type bridge; ip link add ta type veth peer name tb; ip link add tc type veth peer name td",
-		"ip link set ta master tbr mtu 1400 up",
-		"ip link set ta nomaster", // the kernel also notifies the deletion of a bridge port
-		"ip link set tb name renamed; ip link set renamed master tbr",
-		"ip link del tbr",
-		"ip link set tc netns " + kerneltest.Netns(t).Path() + "; ip link del td",
+		"",
+		"link add tbr type bridge; link add ta type veth peer name tb; link add tc type veth peer name td",
+		"link set ta master tbr mtu 1400 up",
+		"link set ta nomaster", // the kernel also notifies the deletion of a bridge port
+		"link set tb name renamed; link set renamed master tbr",
+		"link del tbr",
+		"link set tc netns " + kerneltest.Netns(t).Path() + "; link del td",
 		// The socket overflows before the last change.
-		"{ seq -f 'link set ta mtu %g' 1000 3000; echo link set renamed mtu 1300; } | ip -batch -",
-		"ip link del ta",
+		changeMTU("ta", 2000) + "link set renamed mtu 1300",
+		"link del ta",
 	} {
-		if out, err := exec.Command("sh", "-ec", script).CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v: %s", script, err, out)
-		}
+		onHost(t, script)
 		got, err := table.Update()
 		var fresh kernel.LinkTable
 		want, freshErr := fresh.Update()
 		if fresh.Close(); err != nil || freshErr != nil || want[1].Name != "lo" {
-			t.Fatalf("after %s: got the errors %v and %v, and the links %v", script, err, freshErr, want)
+			t.Fatalf("after %.200s: got the errors %v and %v, and the links %v", script, err, freshErr, want)
 		}
 		// The kernel notifies carrier later.
 		if diff := cmp.Diff(want, got, cmpopts.IgnoreFields(kernel.Link{}, "Running")); diff != "" {
-			t.Errorf("after %s (-want +got):\n%s", script, diff)
+			t.Errorf("after %.200s (-want +got):\n%s", script, diff)
 		}
 	}
 }
 
 func TestCollectedChangesNeedNoListing(t *testing.T) {
 	kerneltest.NeedIP(t)
-	run := func(script string) {
-		if out, err := exec.Command("sh", "-ec", script).CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v: %s", script, err, out)
-		}
-	}
 	var table kernel.LinkTable
 	defer table.Close()
-	run("ip link add te type veth peer name tf")
-	defer run("ip link del te")
+	onHost(t, "link add te type veth peer name tf")
+	defer onHost(t, "link del te")
 	links, err := table.Update()
 	must(t, err)
 	loopback := links[1]
 	for range 30 { // together, these would overflow the socket
-		run("seq -f 'link set te mtu %g' 1000 1020 | ip -batch -")
+		onHost(t, changeMTU("te", 20))
 		table.Collect()
 	}
 	links, err = table.Update()
