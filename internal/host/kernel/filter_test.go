@@ -183,6 +183,7 @@ func TestFilterJudgesPeersAndPorts(t *testing.T) { newFiltered(t).checkVerdicts(
 
 // The lab VM has the modules. Another kernel may lack them, and must then refuse the filter as a whole.
 func TestFilterOfBridgedVM(t *testing.T) {
+	target := kerneltest.Netns(t) // it gets the pod's link, and so must outlast the segment
 	f := newFiltered(t)
 	f.link.Bridged = "net1-nic"
 	if _, err := f.pod.SetFilters([]filter.Link{f.link}); err != nil {
@@ -201,7 +202,7 @@ func TestFilterOfBridgedVM(t *testing.T) {
 	open, err := f.tcp("10.0.0.1", "10.0.0.2:90", eventually.Timeout)
 	f.must(err)
 	source := f.pod
-	f.pod = kerneltest.Netns(t)
+	f.pod = target
 	_, err = f.pod.SetFilters([]filter.Link{f.link})
 	f.must(errors.Join(err, f.pod.AddBridge("k6t")))
 	f.ip(source, "link set net1-nic netns "+f.pod.Path(), "link set tap0 netns "+f.pod.Path())

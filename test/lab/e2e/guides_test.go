@@ -98,8 +98,9 @@ func (r *manualRig) policyGuide() {
 		r.t.Errorf("guest reached db: %s", out)
 	}
 	command, output, _ := strings.Cut(strings.TrimPrefix(r.block(guide, "$ weft explain"), "$ "), "\n")
-	r.prints(strings.Replace(command, " -f examples/policy", "", 1), strings.ReplaceAll(output, "default/", r.ns+"/"))
-	r.prints(command, strings.ReplaceAll(output, "default/", "…/"))
+	output = strings.NewReplacer("default/", "…/", " ->", " … ->", " on ", " … on ").Replace(output) // a cluster's pods have addresses
+	r.prints(command, output)
+	r.prints(strings.Replace(command, " -f examples/policy", "", 1), output)
 	r.run("kubectl delete --now -f examples/policy/pods.yaml")
 }
 
