@@ -28,7 +28,7 @@ step() {
 	shift
 	printf '\n==> %s\n' "$name"
 	set +e # A test of the status with || would make a function ignore its own failures.
-	{ time (set -e; "$@" 2>&1); } 2>"$timing"
+	{ time { (set -e; "$@") 2>&1; }; } 2>"$timing" # a timed subshell that fails would print its own time
 	status=$?
 	set -e
 	read -r wall user system < <(tail -n 1 "$timing")
