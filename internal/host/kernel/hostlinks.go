@@ -62,8 +62,7 @@ func (t *LinkTable) Update() (map[int]*HostLink, error) {
 	return t.links, nil
 }
 
-// changed returns the indices in the queued notifications. Their content is not used, because those of
-// bridge ports and wireless links are partial.
+// takeChanged returns and resets t.changed. Its first call subscribes to the notifications.
 func (t *LinkTable) takeChanged() (changed map[int]bool, err error) {
 	t.Collect()
 	t.mu.Lock()
