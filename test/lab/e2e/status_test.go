@@ -130,17 +130,17 @@ func (r *rig) writes(pod string) func(last *corev1.Pod) []string {
 	changes := r.watchPod(pod)
 	return func(last *corev1.Pod) []string {
 		r.t.Helper()
-		var all []string
+		all, previous := []string{}, ""
 		for e := range changes.ResultChan() {
 			p, ok := e.Object.(*corev1.Pod)
 			if !ok {
 				r.t.Fatalf("watch pod %s: %v", pod, e.Object)
 			}
-			if status := p.Annotations[statusAnnotation]; status != "" {
-				all = append(all, status)
+			if status := p.Annotations[statusAnnotation]; status != previous {
+				all, previous = append(all, status), status
 			}
 			if p.ResourceVersion == last.ResourceVersion {
-				return slices.Compact(all)
+				return all
 			}
 		}
 		r.t.Fatalf("the watch of pod %s ended before version %s", pod, last.ResourceVersion)
