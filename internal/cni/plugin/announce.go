@@ -89,11 +89,11 @@ func detach(input []byte, command, netns string, ifNames []string) error {
 
 // cmdAnnounce runs in the process that startWaits starts.
 func cmdAnnounce(netns string, ifNames []string) error {
-	ns, err := kernel.OpenNetns(netns)
-	if err != nil {
-		return err
-	}
-	defer ns.Close()
+	return inNetns(netns, func(ns *kernel.Netns) error { return announceAll(ns, ifNames) })
+}
+
+// announceAll announces each link as soon as it forwards.
+func announceAll(ns *kernel.Netns, ifNames []string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), kernel.MaxForwardDelay)
 	defer cancel()
 	errs := make([]error, len(ifNames))

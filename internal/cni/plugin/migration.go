@@ -146,7 +146,7 @@ func cmdUnsilence(stdin io.Reader, netns string, ifNames []string) error {
 		now := linksAt(netns, ifNames)
 		maps.DeleteFunc(waiting, func(name string, link kernel.LinkID) bool { return now[name] != link })
 		if ifNames = slices.Collect(maps.Keys(waiting)); len(ifNames) > 0 && arrived(ctx, conf.AgentSocket, req) {
-			return takeOver(netns, ifNames, req.Sandbox.IfName, conf.AnnounceAddresses)
+			return inNetns(netns, func(ns *kernel.Netns) error { return takeOver(ns, ifNames, req.Sandbox.IfName, conf.AnnounceAddresses) })
 		}
 	}
 	return ctx.Err()
@@ -154,27 +154,20 @@ func cmdUnsilence(stdin io.Reader, netns string, ifNames []string) error {
 
 // linksAt identifies those of the links that exist.
 func linksAt(netns string, ifNames []string) map[string]kernel.LinkID {
-	ns, err := kernel.OpenNetns(netns)
-	if err != nil {
-		return nil
-	}
-	defer ns.Close()
 	links := map[string]kernel.LinkID{}
-	for _, name := range ifNames {
-		if link, err := ns.Identify(name); err == nil {
-			links[name] = link
+	_ = inNetns(netns, func(ns *kernel.Netns) error { // without a namespace there is no link
+		for _, name := range ifNames {
+			if link, err := ns.Identify(name); err == nil {
+				links[name] = link
+			}
 		}
-	}
+		return nil
+	})
 	return links
 }
 
 // takeOver lets the pod in which the VM has arrived use the interfaces.
-func takeOver(netns string, ifNames []string, primary string, announce bool) error {
-	ns, err := kernel.OpenNetns(netns)
-	if err != nil {
-		return err
-	}
-	defer ns.Close()
+func takeOver(ns *kernel.Netns, ifNames []string, primary string, announce bool) (err error) {
 	for _, name := range ifNames {
 		if name == primary {
 			_ = ns.Yield(name) // forgets what the source announced; ADD has reported any failure
@@ -182,7 +175,7 @@ func takeOver(netns string, ifNames []string, primary string, announce bool) err
 		err = errors.Join(err, ns.SetSilent(name, false))
 	}
 	if announce {
-		err = errors.Join(err, cmdAnnounce(netns, ifNames))
+		err = errors.Join(err, announceAll(ns, ifNames))
 	}
 	return err
 }
