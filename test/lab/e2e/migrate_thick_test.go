@@ -151,7 +151,7 @@ func (r *rig) runGuide(heading string) {
 			}
 			continue
 		}
-		const prelude = `cd /tmp; PATH=$PATH:/mnt; kubectl() { kube kubectl --kubeconfig=admin.conf "$@"; }; `
+		const prelude = `cd /tmp; PATH=$PATH:/mnt; kubectl() { command kubectl --kubeconfig=admin.conf "$@"; }; `
 		if out, status := r.try("sh", "-c", prelude+command); status != 0 {
 			r.t.Errorf("exit status %d:\n%s", status, out)
 		}
