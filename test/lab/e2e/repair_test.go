@@ -70,8 +70,11 @@ func (r *rig) restoreMaster(address, before string) {
 // The default agent, which has no privileges for pods' namespaces, reports the loss. Hot-plug repairs it.
 func TestLostInterface(t *testing.T) {
 	r := newRig(t)
-	r.startOnMaster(`{"type":"host-local","subnet":"10.59.0.0/24","routes":[{"dst":"198.51.100.0/24"}]}`)
+	r.create("first", "") // creates the primary network's bridge
+	r.running("first")
 	r.probeFromNodeAddress()
+	r.remove("first")
+	r.startOnMaster(`{"type":"host-local","subnet":"10.59.0.0/24","routes":[{"dst":"198.51.100.0/24"}]}`)
 	address, before := r.address(r.get("web"), "net1", "10.59.0."), r.webState()
 	r.deleteMaster()
 	r.event("web", "the interface is lost", "lost0")
