@@ -16,7 +16,12 @@ import (
 
 // The API server accepts every manifest in examples/. TestKubeVirt in e2e applies the VirtualMachine.
 func TestExamplesAreAccepted(t *testing.T) {
-	lab.InstallCRDs(t)
+	crd, err := os.ReadFile("../../../deploy/policy/crd-multi-networkpolicies.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	lab.Apply(t, string(crd), "--server-side")
+	lab.InstallCRDs(t) // waits for all of them
 	files, err := filepath.Glob("../../../examples/*/*.yaml")
 	if err != nil || len(files) < 20 {
 		t.Fatalf("found the examples %q, want at least 20: %v", files, err)
