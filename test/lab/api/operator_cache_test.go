@@ -145,7 +145,7 @@ func TestOperatorWatchesEachKindOnce(t *testing.T) {
 	for _, c := range []struct{ name, flags, want string }{
 		{"all", allFeatures, "addressleases clusterconfigs endpointslices network-attachment-definitions nodeconfigs nodes pods services"},
 		{"driver", "--enable-network-driver", "clusterconfigs nodeconfigs nodes(metadata)"},
-		{"ipam", "--enable-ipam", "addressleases nodes"},
+		{"ipam", "--enable-ipam", "addressleases network-attachment-definitions nodes"},
 		{"services", "--enable-services", "endpointslices network-attachment-definitions nodes(metadata) pods services"},
 		{"placement", "--enable-placement", "network-attachment-definitions(metadata) nodes pods(kube-system)"},
 	} {
@@ -165,7 +165,8 @@ func TestOperatorWatchesEachKindOnce(t *testing.T) {
 func TestOperatorWatchesNodesOnlyForWhoNeedsThem(t *testing.T) {
 	for _, c := range []struct{ name, flags, before, after string }{
 		{"alone", "", "clusterconfigs nodeconfigs nodes(metadata)", "ciliumnodes(metadata) clusterconfigs nodeconfigs"},
-		{"shared", "--enable-ipam", "addressleases clusterconfigs nodeconfigs nodes", "addressleases ciliumnodes(metadata) clusterconfigs nodeconfigs nodes"},
+		{"shared", "--enable-ipam", "addressleases clusterconfigs network-attachment-definitions nodeconfigs nodes",
+			"addressleases ciliumnodes(metadata) clusterconfigs network-attachment-definitions nodeconfigs nodes"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newCacheRig(t)
