@@ -65,7 +65,7 @@ func (cp *ControlPlane) StartCiliumMachine(ctx context.Context, name string, tai
 		modules: []string{"xfrm_user", "nfnetlink", "sch_ingress", "cls_bpf", "tcp_diag", "udp_diag"},
 	})
 	if err != nil {
-		return nil, err
+		return n, err
 	}
 	// The kubelet comes last. On a busy host it would take the time that Cilium allows its compiler.
 	return n, n.runSteps(ctx,
