@@ -165,8 +165,10 @@ func TestOperatorWatchesEachKindOnce(t *testing.T) {
 func TestOperatorWatchesNodesOnlyForWhoNeedsThem(t *testing.T) {
 	for _, c := range []struct{ name, flags, before, after string }{
 		{"alone", "", "clusterconfigs nodeconfigs nodes(metadata)", "ciliumnodes(metadata) clusterconfigs nodeconfigs"},
-		{"shared", "--enable-ipam", "addressleases clusterconfigs network-attachment-definitions nodeconfigs nodes",
-			"addressleases ciliumnodes(metadata) clusterconfigs network-attachment-definitions nodeconfigs nodes"},
+		{
+			"shared", "--enable-ipam", "addressleases clusterconfigs network-attachment-definitions nodeconfigs nodes",
+			"addressleases ciliumnodes(metadata) clusterconfigs network-attachment-definitions nodeconfigs nodes",
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newCacheRig(t)
