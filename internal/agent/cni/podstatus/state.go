@@ -187,11 +187,7 @@ func (r *Reconciler) disownUnreadable(uid string, st *state) (some bool) {
 	return some
 }
 
-// namesOf returns the entries that a sandbox may have had. A running ADD has none before its last result.
 func namesOf(s *recordwatch.Sandbox) []report.Name {
-	if !s.Finished && !s.Undoing && !s.Dead && !s.AllAttached() {
-		return nil
-	}
 	var attached []protocol.ReportAttachment
 	for i := range s.Attachments {
 		a := &s.Attachments[i]
