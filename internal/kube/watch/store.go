@@ -101,10 +101,15 @@ func newStore[O Object, T any](cfg Config[O, T]) *store[O, T] {
 	return &store[O, T]{cfg: cfg, synced: make(chan struct{}), entries: map[types.NamespacedName]entry[T]{}}
 }
 
-// trimmed wraps a row for the Reflector's temporary store, which needs metadata.
+// trimmed is an entry in the Reflector's temporary store, which holds a whole list.
 type trimmed[T any] struct {
-	metav1.ObjectMeta
-	row *T
+	name types.NamespacedName
+	entry[T]
+}
+
+// GetObjectMeta implements metav1.ObjectMetaAccessor. An embedded ObjectMeta would be larger than most rows.
+func (t *trimmed[T]) GetObjectMeta() metav1.Object {
+	return &metav1.ObjectMeta{Namespace: t.name.Namespace, Name: t.name.Name, UID: t.uid, ResourceVersion: t.version}
 }
 
 // GetObjectKind implements runtime.Object.
@@ -115,15 +120,12 @@ func (t *trimmed[T]) DeepCopyObject() runtime.Object { return t }
 
 // trim converts an O or a *trimmed[T]. The Reflector passes no other type.
 func (s *store[O, T]) trim(o any) (types.NamespacedName, entry[T]) {
-	m := o.(metav1.Object)
-	name := types.NamespacedName{Namespace: unique.Make(m.GetNamespace()).Value(), Name: m.GetName()}
-	e := entry[T]{uid: m.GetUID(), version: m.GetResourceVersion()}
 	if done, ok := o.(*trimmed[T]); ok {
-		e.row = done.row
-	} else {
-		e.row = s.cfg.Trim(o.(O))
+		return done.name, done.entry
 	}
-	return name, e
+	whole := o.(O)
+	return types.NamespacedName{Namespace: unique.Make(whole.GetNamespace()).Value(), Name: whole.GetName()},
+		entry[T]{uid: whole.GetUID(), version: whole.GetResourceVersion(), row: s.cfg.Trim(whole)}
 }
 
 // Transformer implements cache.TransformingStore, so that objects are trimmed while a list is
@@ -136,7 +138,7 @@ func (s *store[O, T]) Transformer() cache.TransformFunc {
 		}
 		name, e := s.trim(o)
 		e.row, size = s.cfg.Budget.fit(e.row, size)
-		return &trimmed[T]{metav1.ObjectMeta{Namespace: name.Namespace, Name: name.Name, UID: e.uid, ResourceVersion: e.version}, e.row}, nil
+		return &trimmed[T]{name, e}, nil
 	}
 }
 
