@@ -95,6 +95,7 @@ func TestLeasesAfterOutages(t *testing.T) {
 	r.server.Delete("addressleases", "", leaseName(highAddress))
 	r.server.Start()
 	r.awaitHolder(highAddress, "b")
+	r.awaitMetric("weft_ipam_leases 1") // the outage may have cut off the reply to the release of a's address
 
 	// Shutdown does not wait for the next retry.
 	r.server.Inject(kubetest.Fault{Verb: "delete", Status: http.StatusForbidden})
