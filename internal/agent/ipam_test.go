@@ -4,6 +4,7 @@
 package agent_test
 
 import (
+	"context"
 	"encoding/json"
 	"net/http"
 	"net/netip"
@@ -114,6 +115,18 @@ func TestDeletedLeaseIsRecreated(t *testing.T) {
 		r.server.Delete("addressleases", "", leaseName(lowAddress))
 		r.awaitHolder(lowAddress, "a")
 	}
+}
+
+func TestLeaseDeletedBeforeTheWatchStarts(t *testing.T) {
+	r := newIPAMRig(t, "weft-ipam")
+	held, release := context.WithCancel(t.Context())
+	defer release()
+	r.server.Inject(kubetest.Fault{Verb: "watch", Resource: "addressleases", Before: func() { <-held.Done() }})
+	r.startReady()
+	r.add("a", "pool")
+	r.server.Delete("addressleases", "", leaseName(lowAddress))
+	release()
+	r.awaitHolder(lowAddress, "a")
 }
 
 func TestAddressConflict(t *testing.T) {
