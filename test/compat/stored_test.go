@@ -23,7 +23,13 @@ import (
 )
 
 // These directories hold data that releases stored. Never regenerate it.
-const v020, v030 = "testdata/626a118/", "testdata/d1243737/"
+const (
+	v020 = "testdata/626a118/"
+	v030 = "testdata/d1243737/"
+	v040 = "testdata/b322f5ae/"
+
+	claims = "../../internal/dra/claim/testdata/workloads/v1/"
+)
 
 // Every value of a sample must survive being decoded into today's type and encoded again.
 func TestStoredDataOpensWhole(t *testing.T) {
@@ -42,6 +48,10 @@ func TestStoredDataOpensWhole(t *testing.T) {
 		v030 + "lease-vm.json":                      opens[lease.Lease],
 		v030 + "node-report.json":                   opens[nodereport.Report],
 		v030 + "vminetworkreport.json":              opens[v1alpha1.VMINetworkReport],
+		v040 + "attachments/attached.jsonl":         recordOpens[cnirecord.Body],
+		v040 + "node-report.json":                   opens[nodereport.Report],
+		claims + "rdma/devices/uid-c1.jsonl":        recordOpens[drarecord.Claim],
+		claims + "rdma-shared/devices/uid-c1.jsonl": recordOpens[drarecord.Claim],
 	} {
 		t.Run(name, func(t *testing.T) { check(t, []byte(read(t, name))) })
 	}
@@ -89,6 +99,16 @@ func TestHostLinkKeepsItsLabel(t *testing.T) {
 		namespace, name, _ := strings.Cut(network, "/")
 		if got := hostlink.Label(namespace, name); got != want {
 			t.Errorf("the label of %s is %s, want %s", network, got, want)
+		}
+	}
+}
+
+func TestHostLinkKeepsItsSharedLabel(t *testing.T) {
+	var labels map[string]string
+	must(t, json.Unmarshal([]byte(read(t, v040+"shared-labels.json")), &labels))
+	for annotation, want := range labels {
+		if got := hostlink.SharedLabel(annotation); got != want {
+			t.Errorf("the label for %q is %s, want %s", annotation, got, want)
 		}
 	}
 }

@@ -4,7 +4,7 @@ apiVersion: v2
 name: weft
 description: Secondary network interfaces for Kubernetes pods and VMs
 type: application
-version: 0.4.0-dev
+version: 0.5.0-dev
 appVersion: dev
 # admissionPolicy.enabled needs 1.32, and networkDriver.enabled needs 1.34.
 kubeVersion: ">=1.30.0-0"

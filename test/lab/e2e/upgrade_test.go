@@ -22,7 +22,7 @@ import (
 )
 
 // previousRelease is the commit of the newest release. TestUpgrade and TestChaos start from it.
-const previousRelease = "d12437372ca35ee73da8b68546e28c14489771b3"
+const previousRelease = "b322f5aeb77007aa1b5159cbc05bb5f3a6b8741d"
 
 const upgradePools = `
 apiVersion: cilium.io/v2alpha1
