@@ -124,32 +124,15 @@ func TestBoundSocketsFollowDefaultRoute(t *testing.T) {
 // A torrent client answers its peers and contacts its tracker from one UDP socket.
 func TestOneSocketRepliesOnPrimaryAndSendsByDefaultRoute(t *testing.T) {
 	r := startTraffic(t, asksDefault)
-	listen := func(ns *kernel.Netns, addr string, port int) (conn *net.UDPConn) {
-		var err error
-		r.in(ns, func() { conn, err = net.ListenUDP("udp", &net.UDPAddr{IP: net.ParseIP(addr), Port: port}) })
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = conn.Close() })
-		return conn
-	}
-	send := func(what string, from, to *net.UDPConn) {
-		eventually.NoError(t, what+" from "+from.LocalAddr().String(), func() error {
-			_, errWrite := from.WriteTo([]byte{1}, to.LocalAddr())
-			_ = to.SetDeadline(time.Now().Add(300 * time.Millisecond))
-			_, err := to.Read([]byte{0})
-			return errors.Join(errWrite, err)
-		})
-	}
 	for i, outside := range outsideAddrs() {
-		pod, peer, tracker := listen(r.ns, podAddrs()[i], 6881), listen(r.cluster, outside, 6882), listen(r.router, outside, 6969)
-		send("a request", peer, pod)
-		send("the reply", pod, peer)
-		send("a request", pod, tracker)
+		pod := r.listenUDP(r.ns, podAddrs()[i], 6881)
+		peer, tracker := r.listenUDP(r.cluster, outside, 6882), r.listenUDP(r.router, outside, 6969)
+		r.deliver("a request", peer, pod)
+		r.deliver("the reply", pod, peer)
+		r.deliver("a request", pod, tracker)
 		// An answer that returns through the node does not move the connection there.
-		send("the reply", listen(r.cluster, outside, 6969), pod)
-		_ = tracker.Close() // drops any repeated request
-		send("the next request", pod, listen(r.router, outside, 6969))
+		r.deliver("the reply", r.listenUDP(r.cluster, outside, 6969), pod)
+		r.deliver("the next request", pod, tracker)
 	}
 }
 

@@ -215,9 +215,10 @@ func (tf *trafficFixture) wantAlive(conns []net.Conn) {
 	}
 }
 
-// routing returns the pod's nftables, rules and routes, without the local table and its random addresses.
+// routing returns the pod's nftables, rules and routes, without what changes by itself: the
+// elements of sets, and the local table with its random addresses.
 func (tf *trafficFixture) routing() string {
-	return tf.sh(tf.ns, `nft list ruleset; for v in -4 -6; do ip $v rule; ip $v route show table all | grep -v 'table local' | sed 's/ linkdown//' | sort; done`)
+	return tf.sh(tf.ns, `nft --terse list ruleset; for v in -4 -6; do ip $v rule; ip $v route show table all | grep -v 'table local' | sed 's/ linkdown//' | sort; done`)
 }
 
 const asksDefault = `[{"name":"other","default-route":["198.51.100.1","2001:db8:1::1"]}]`
@@ -333,7 +334,7 @@ func TestProtectionCoversOnlyTheCapturedFamily(t *testing.T) {
 	r := newTraffic(t, "bridge")
 	r.agent.Ask(`[{"name":"other","default-route":["198.51.100.1"]}]`)
 	r.ok("ADD")
-	const want = `32765:	from 10.1.0.2 fwmark 0x10000000 lookup 9479
+	const want = `32765:	from 10.1.0.2 fwmark 0x10000000/0x10000000 lookup 9479
 32765:	from 10.1.0.2 to 10.1.0.1 lookup 9479
 default via 10.1.0.1 dev eth0 table 9479
 10.1.0.0/24 dev eth0 table 9479 proto kernel scope link src 10.1.0.2

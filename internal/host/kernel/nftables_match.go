@@ -26,10 +26,13 @@ func loadTransport(offset, size uint32) []byte {
 }
 
 // mask clears all other bits.
-func mask(bits []byte) []byte {
+func mask(bits []byte) []byte { return maskAndFlip(bits, make([]byte, len(bits))) }
+
+// maskAndFlip is mask, followed by an exclusive or with flipped.
+func maskAndFlip(bits, flipped []byte) []byte {
 	return expression("bitwise", numberAttr(unix.NFTA_BITWISE_SREG, unix.NFT_REG_1), numberAttr(unix.NFTA_BITWISE_DREG, unix.NFT_REG_1),
 		numberAttr(unix.NFTA_BITWISE_LEN, uint32(len(bits))), nested(unix.NFTA_BITWISE_MASK, bytesAttr(unix.NFTA_DATA_VALUE, bits)),
-		nested(unix.NFTA_BITWISE_XOR, bytesAttr(unix.NFTA_DATA_VALUE, make([]byte, len(bits)))))
+		nested(unix.NFTA_BITWISE_XOR, bytesAttr(unix.NFTA_DATA_VALUE, flipped)))
 }
 
 func equals(load []byte, value ...byte) []byte {
@@ -46,6 +49,30 @@ func isProtocol(number uint8) []byte { return equals(loadMeta(unix.NFT_META_L4PR
 
 func isEtherType(number uint16) []byte {
 	return equals(loadMeta(unix.NFT_META_PROTOCOL), be16(number)...)
+}
+
+// opensTCP matches a SYN without ACK.
+func opensTCP() []byte {
+	const flagSYN, flagACK = 0x02, 0x10
+	return slices.Concat(isProtocol(unix.IPPROTO_TCP), loadTransport(13, 1), equals(mask([]byte{flagSYN | flagACK}), flagSYN))
+}
+
+// changeMark gives some bits of the packet's mark a value, and keeps the others.
+func changeMark(bits, value uint32) []byte {
+	return slices.Concat(loadMeta(unix.NFT_META_MARK),
+		maskAndFlip(binary.NativeEndian.AppendUint32(nil, ^bits), binary.NativeEndian.AppendUint32(nil, value)),
+		expression("meta", numberAttr(unix.NFTA_META_KEY, unix.NFT_META_MARK), numberAttr(unix.NFTA_META_SREG, unix.NFT_REG_1)))
+}
+
+// clampSegmentSize lowers the MSS option of a TCP segment to what its route allows.
+func clampSegmentSize() []byte {
+	const optionMSS = 2
+	return slices.Concat(
+		expression("rt", numberAttr(unix.NFTA_RT_KEY, unix.NFT_RT_TCPMSS), numberAttr(unix.NFTA_RT_DREG, unix.NFT_REG_1)),
+		expression("byteorder", numberAttr(unix.NFTA_BYTEORDER_SREG, unix.NFT_REG_1), numberAttr(unix.NFTA_BYTEORDER_DREG, unix.NFT_REG_1),
+			numberAttr(unix.NFTA_BYTEORDER_OP, unix.NFT_BYTEORDER_HTON), numberAttr(unix.NFTA_BYTEORDER_LEN, 2), numberAttr(unix.NFTA_BYTEORDER_SIZE, 2)),
+		expression("exthdr", numberAttr(unix.NFTA_EXTHDR_OP, unix.NFT_EXTHDR_OP_TCPOPT), bytesAttr(unix.NFTA_EXTHDR_TYPE, []byte{optionMSS}),
+			numberAttr(unix.NFTA_EXTHDR_OFFSET, 2), numberAttr(unix.NFTA_EXTHDR_LEN, 2), numberAttr(unix.NFTA_EXTHDR_SREG, unix.NFT_REG_1)))
 }
 
 func be16(n uint16) []byte { return binary.BigEndian.AppendUint16(nil, n) }

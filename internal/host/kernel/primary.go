@@ -81,7 +81,7 @@ func (n *Netns) Primary(ifName string) (*Primary, error) {
 // Protect keeps the primary network working in each IP family in which a secondary link has taken over
 // a route to the node, the pod's own address or a cluster range. Call it in the node's namespace.
 //
-//   - Replies on connections that arrived on the primary link use a table with a copy of the primary
+//   - Replies to peers on the primary link use a table with a copy of the primary
 //     routes. So do packets from a primary address to the node, which therefore need neither nftables nor
 //     a route in the main table. Everything else follows the main table.
 //   - Each cluster range that a wider secondary route covers gets a route through the primary network.
@@ -139,16 +139,30 @@ func (p *Primary) Protect(want Protection) error {
 // steerReplies makes replies use the reply table if it is among the new routes, and undoes that if it was
 // only among the old ones.
 func (p *Primary) steerReplies(old, routes routeList) error {
-	if slices.ContainsFunc(routes, func(r tableRoute) bool { return r.isReply() && r.family() == IPv4 }) {
-		if err := p.ns.loosenReversePath(p.link.Name); err != nil {
+	steered := slices.DeleteFunc(slices.Clone(p.addrs), func(a netip.Addr) bool {
+		return !slices.ContainsFunc(routes, func(r tableRoute) bool { return r.isReply() && r.family() == FamilyOf(a) })
+	})
+	if slices.ContainsFunc(steered, netip.Addr.Is4) {
+		if err := p.loosenReversePath(); err != nil {
 			return err
 		}
 	}
 	switch {
-	case slices.ContainsFunc(routes, tableRoute.isReply):
-		return p.ns.markReplies(p.link)
+	case len(steered) > 0:
+		return p.ns.markReplies(p.link.Index, steered)
 	case slices.ContainsFunc(old, tableRoute.isReply):
 		return p.ns.unmarkReplies()
+	}
+	return nil
+}
+
+// loosenReversePath selects loose reverse path filtering, because the strict kind looks up the reply's route
+// without its mark. The kernel uses the higher of the link's value and that of "all", so the link stays loose
+// if the pod makes "all" strict later. The alternative, src_valid_mark, breaks transparent proxies.
+func (p *Primary) loosenReversePath() error {
+	loose := Sysctl{Family: IPv4, Name: "rp_filter", Value: "2"}
+	if err := p.ns.do(func() error { return loose.write(p.link.Name) }); err != nil {
+		return fmt.Errorf("set rp_filter of %s: %w", p.link.Name, err)
 	}
 	return nil
 }
@@ -219,11 +233,15 @@ func (t *takeover) clusterRoutes(family Family, ranges []netip.Prefix) (routes r
 func replyRules(addrs []netip.Addr) (rules []netlink.Rule) {
 	for _, addr := range addrs {
 		rule := *netlink.NewRule()
-		rule.Src, rule.Table, rule.Priority = netlink.NewIPNet(addr.AsSlice()), replyTable, replyPriority
-		marked, toNode := rule, rule
+		rule.Src = netlink.NewIPNet(addr.AsSlice())
+		rule.Table = replyTable
+		rule.Priority = replyPriority
+		marked := rule
 		marked.Mark = replyMark
+		marked.Mask = new(uint32(replyMark))
 		rules = append(rules, marked)
 		if source := sourceFor(addr); source != nil {
+			toNode := rule
 			toNode.Dst = netlink.NewIPNet(source)
 			rules = append(rules, toNode)
 		}
@@ -240,8 +258,8 @@ func sourceFor(dst netip.Addr) net.IP {
 	return routes[0].Src
 }
 
-// replaceRules adds the wanted rules, and then deletes the others for the reply table. Among those is the
-// rule of version 0.3.0, which selected every packet from a primary address.
+// replaceRules adds the wanted rules, and then deletes the others for the reply table. Among those are the
+// rules of version 0.3.0, which selected every packet from a primary address, and of 0.4.0, which had no mask.
 func (n *Netns) replaceRules(family Family, want []netlink.Rule) error {
 	old, err := dump(func() ([]netlink.Rule, error) {
 		filter := &netlink.Rule{Table: replyTable, Priority: replyPriority}
@@ -256,9 +274,7 @@ func (n *Netns) replaceRules(family Family, want []netlink.Rule) error {
 		}
 	}
 	for _, r := range old {
-		if slices.ContainsFunc(want, func(w netlink.Rule) bool {
-			return w.Src.String() == r.Src.String() && w.Dst.String() == r.Dst.String() && w.Mark == r.Mark
-		}) {
+		if slices.ContainsFunc(want, func(w netlink.Rule) bool { return sameSelector(w, r) }) {
 			continue
 		}
 		if err := n.handle.RuleDel(&r); err != nil && !errors.Is(err, unix.ENOENT) {
@@ -266,6 +282,11 @@ func (n *Netns) replaceRules(family Family, want []netlink.Rule) error {
 		}
 	}
 	return nil
+}
+
+func sameSelector(a, b netlink.Rule) bool {
+	sameMask := a.Mask == b.Mask || a.Mask != nil && b.Mask != nil && *a.Mask == *b.Mask
+	return a.Src.String() == b.Src.String() && a.Dst.String() == b.Dst.String() && a.Mark == b.Mark && sameMask
 }
 
 // replaceRoutes adds the wanted routes, and then deletes the other old ones.

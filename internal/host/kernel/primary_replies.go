@@ -7,70 +7,66 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"os"
-	"path"
+	"net/netip"
 	"slices"
-	"strings"
+	"time"
 
-	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
 
+// This file writes the nftables table that recognizes replies on the primary network. It remembers peers in
+// sets, because one conntrack expression would make the kernel track and reassemble all that the pod
+// forwards. No rule drops a packet: one that the table does not recognize follows the pod's own routes.
+// docs/development/design.md lists the cases that the rules must handle.
+
 const (
 	replyFilter = "weft-primary"
-	// replyMark is outside the bits that WireGuard, Tailscale and Istio test.
+	// replyMark is a bit outside those that WireGuard, Tailscale and Istio test.
 	replyMark = 0x10000000
-	// replyLabel is a conntrack label, because the connection's mark belongs to the pod's own firewall.
-	replyLabel = 95
+
+	// maxPeers is the capacity of each set. The kernel preallocates for its lower 16 bits, which are 0.
+	maxPeers = 1 << 17
+	// briefly is how long the sets keep a datagram flow, a ping and an unfinished TCP handshake.
+	briefly = 2 * time.Minute
+	// farIdle exceeds TCP's default keepalive of 2 hours. It is limited because the Internet has many clients.
+	farIdle = 3 * time.Hour
+	// nearIdle is how long conntrack keeps an idle TCP connection.
+	nearIdle = 5 * 24 * time.Hour
+
+	// firstEphemeral starts the default range from which the kernel picks the port of a client.
+	firstEphemeral = 32768
 )
 
 // ErrNoMarks means that the kernel rejected the nftables rules that recognize replies.
-var ErrNoMarks = errors.New("the kernel does not support nftables with connection tracking")
+var ErrNoMarks = errors.New("the kernel does not support nftables with dynamic sets")
 
-// markReplies gives replyMark to the packets that are about to leave through another link, although their
-// connection arrived on this one. It leaves a packet that the pod has marked to the pod's rules.
-//
-//	table inet weft-primary {
-//		chain input { type filter hook input priority 300; iif LINK ct direction original ct label set 95 }
-//		chain output { type route hook output priority 300; oif != LINK meta mark 0 ct label 95 meta mark set 0x10000000 }
-//		chain postrouting { type filter hook postrouting priority 300; meta mark 0x10000000 tcp option maxseg size set rt mtu }
-//	}
-//
-// The last rule is needed because TCP takes its segment size from the route that the mark then overrides.
-func (n *Netns) markReplies(link *netlink.LinkAttrs) error {
-	const (
-		last              = 300 // after the pod's mangle, nat and filter chains
-		directionOriginal = 0
-		optionMSS         = 2
-	)
-	chain := func(name, kind string, hook uint32) nftChain {
-		return nftChain{family: unix.NFPROTO_INET, table: replyFilter, name: name, kind: kind, hook: hook, priority: last}
-	}
-	index, mark := binary.NativeEndian.AppendUint32(nil, uint32(link.Index)), binary.NativeEndian.AppendUint32(nil, replyMark)
-	err := n.nftCommit(slices.Concat(
-		nftDeleteTable(unix.NFPROTO_INET, replyFilter),
-		nftMessage(unix.NFT_MSG_NEWTABLE, unix.NFPROTO_INET, replyFilter),
-		chain("input", "filter", unix.NF_INET_LOCAL_IN).withRule(
-			loadMeta(unix.NFT_META_IIF), compare(unix.NFT_CMP_EQ, index),
-			equals(loadConntrack(unix.NFT_CT_DIRECTION), directionOriginal), setLabel(replyLabel)),
-		chain("output", "route", unix.NF_INET_LOCAL_OUT).withRule(
-			loadMeta(unix.NFT_META_OIF), compare(unix.NFT_CMP_NEQ, index),
-			loadMeta(unix.NFT_META_MARK), compare(unix.NFT_CMP_EQ, make([]byte, len(mark))),
-			hasBits(loadConntrack(unix.NFT_CT_LABELS), labelBits(replyLabel)),
-			immediate(unix.NFT_REG_1, bytesAttr(unix.NFTA_DATA_VALUE, mark)),
-			expression("meta", numberAttr(unix.NFTA_META_KEY, unix.NFT_META_MARK), numberAttr(unix.NFTA_META_SREG, unix.NFT_REG_1))),
-		chain("postrouting", "filter", unix.NF_INET_POST_ROUTING).withRule(
-			loadMeta(unix.NFT_META_MARK), compare(unix.NFT_CMP_EQ, mark),
-			expression("rt", numberAttr(unix.NFTA_RT_KEY, unix.NFT_RT_TCPMSS), numberAttr(unix.NFTA_RT_DREG, unix.NFT_REG_1)),
-			expression("byteorder", numberAttr(unix.NFTA_BYTEORDER_SREG, unix.NFT_REG_1), numberAttr(unix.NFTA_BYTEORDER_DREG, unix.NFT_REG_1),
-				numberAttr(unix.NFTA_BYTEORDER_OP, unix.NFT_BYTEORDER_HTON), numberAttr(unix.NFTA_BYTEORDER_LEN, 2), numberAttr(unix.NFTA_BYTEORDER_SIZE, 2)),
-			expression("exthdr", numberAttr(unix.NFTA_EXTHDR_OP, unix.NFT_EXTHDR_OP_TCPOPT), bytesAttr(unix.NFTA_EXTHDR_TYPE, []byte{optionMSS}),
-				numberAttr(unix.NFTA_EXTHDR_OFFSET, 2), numberAttr(unix.NFTA_EXTHDR_LEN, 2), numberAttr(unix.NFTA_EXTHDR_SREG, unix.NFT_REG_1))),
-	))
-	if err != nil {
+// markReplies gives replyMark to the packets from addrs that are about to leave through another link,
+// although they answer a peer on this one. The sets survive a repeated call.
+func (n *Netns) markReplies(link int, addrs []netip.Addr) error {
+	if err := n.writeReplyFilter(link, addrs); err != nil {
 		return fmt.Errorf("%w: write table %s: %w", ErrNoMarks, replyFilter, err)
 	}
 	return nil
+}
+
+func (n *Netns) writeReplyFilter(link int, addrs []netip.Addr) error {
+	s, err := n.nftSocket()
+	if err != nil {
+		return err
+	}
+	defer s.close()
+	sets, err := s.list(unix.NFT_MSG_GETSET, unix.NFPROTO_INET)
+	if err != nil {
+		return err
+	}
+	w := &replyWriter{link: binary.NativeEndian.AppendUint32(nil, uint32(link))}
+	if slices.ContainsFunc(sets, func(o nftObject) bool { return o.table() == replyFilter }) {
+		w.add(nftMessage(unix.NFT_MSG_DELRULE, unix.NFPROTO_INET, replyFilter))
+	} else {
+		w.add(nftDeleteTable(unix.NFPROTO_INET, replyFilter)) // that of version 0.4.0 has no sets, and other chains
+	}
+	w.fill(addrs)
+	return s.commit(w.batch)
 }
 
 func (n *Netns) unmarkReplies() error {
@@ -80,21 +76,147 @@ func (n *Netns) unmarkReplies() error {
 	return nil
 }
 
-// loosenReversePath replaces strict reverse path filtering on a link with the loose kind, because the filter
-// looks up the reply's route without its mark. The alternative, src_valid_mark, breaks transparent proxies.
-func (n *Netns) loosenReversePath(link string) error {
-	const strict = "1"
-	loose := Sysctl{Family: IPv4, Name: "rp_filter", Value: "2"}
-	err := n.do(func() error {
-		all, errAll := os.ReadFile(path.Join(loose.dir("all"), loose.Name))
-		own, errOwn := os.ReadFile(path.Join(loose.dir(link), loose.Name))
-		if err := errors.Join(errAll, errOwn); err != nil || strings.TrimSpace(max(string(all), string(own))) != strict {
-			return err
+// replyWriter encodes the requests for the table.
+type replyWriter struct {
+	link  []byte // the index of the primary link
+	batch []byte
+}
+
+func (w *replyWriter) add(request []byte) { w.batch = append(w.batch, request...) }
+
+func (w *replyWriter) createChain(name string) {
+	w.add(nftMessage(unix.NFT_MSG_NEWCHAIN, unix.NFPROTO_INET, replyFilter, stringAttr(unix.NFTA_CHAIN_NAME, name)))
+}
+
+// chain creates a chain for one IP version, and returns the function that appends its rules. Each rule
+// tests the version, or nft(8) would list it in a form that a pod cannot load again.
+func (w *replyWriter) chain(f replyFamily, name string) func(expressions ...[]byte) {
+	w.createChain(name + f.suffix)
+	return func(expressions ...[]byte) { w.rule(name+f.suffix, f.matches(), slices.Concat(expressions...)) }
+}
+
+func (w *replyWriter) rule(chain string, expressions ...[]byte) {
+	w.add(nftRule(unix.NFPROTO_INET, replyFilter, chain, expressions...))
+}
+
+func (w *replyWriter) hook(name, kind string, hook uint32, priority int32) {
+	w.add(nftChain{family: unix.NFPROTO_INET, table: replyFilter, name: name, kind: kind, hook: hook, priority: uint32(priority)}.create())
+}
+
+// onPrimary compares the packet's incoming or outgoing link with the primary link.
+func (w *replyWriter) onPrimary(key, relation uint32) []byte {
+	return slices.Concat(loadMeta(key), compare(relation, w.link))
+}
+
+func (w *replyWriter) fill(addrs []netip.Addr) {
+	const (
+		first = -500 // before the pod's own chains
+		last  = 300  // after them, so that their drops, redirects and marks have taken effect
+	)
+	w.add(nftMessage(unix.NFT_MSG_NEWTABLE, unix.NFPROTO_INET, replyFilter))
+	w.hook("input", "filter", unix.NF_INET_LOCAL_IN, last)
+	w.hook("output", "route", unix.NF_INET_LOCAL_OUT, last)
+	w.hook("postrouting", "filter", unix.NF_INET_POST_ROUTING, first)
+	w.reply()
+	for _, f := range replyFamilies {
+		own := slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool { return FamilyOf(a) != f.family })
+		if len(own) == 0 {
+			continue
 		}
-		return loose.write(link)
-	})
-	if err != nil {
-		return fmt.Errorf("set rp_filter of %s: %w", link, err)
+		for _, s := range f.sets(arriving).all() {
+			w.add(s.create(unix.NFPROTO_INET, replyFilter, maxPeers))
+		}
+		w.arrive(f, own)
+		w.depart(f, own)
+		w.marked(f)
+		for _, addr := range own {
+			w.rule("input", f.hasOwn(arriving, addr), f.goTo("arrive"))
+			w.rule("output", f.hasOwn(departing, addr), f.goTo("depart"))
+			w.rule("postrouting", hasReplyMark(), f.hasOwn(departing, addr), f.goTo("marked"))
+		}
 	}
-	return nil
+}
+
+// reply adds the chain that sends a packet through the primary link. If the pod's routes already do, it
+// keeps their gateway and MTU.
+func (w *replyWriter) reply() {
+	w.createChain("reply")
+	w.rule("reply", w.onPrimary(unix.NFT_META_OIF, unix.NFT_CMP_NEQ), changeMark(replyMark, replyMark))
+}
+
+// arrive adds the chain that learns peers from the packets for a primary address.
+func (w *replyWriter) arrive(f replyFamily, own []netip.Addr) {
+	rule := w.chain(f, "arrive")
+	sets := f.sets(arriving)
+	tcp := isProtocol(unix.IPPROTO_TCP)
+
+	// A peer that now uses another link, such as the pod's tunnel, gets its replies by the pod's routes.
+	otherLink := w.onPrimary(unix.NFT_META_IIF, unix.NFT_CMP_NEQ)
+	rule(otherLink, opensTCP(), sets.clients.remove())
+	for _, datagram := range datagramProtocols() {
+		rule(otherLink, datagram, sets.flows.remove())
+	}
+	rule(otherLink, accept())
+
+	// A SYN alone is kept only briefly, so that a scan does not fill the set for hours.
+	rule(opensTCP(), sets.clients.add(briefly, nearIdle))
+	rule(opensTCP(), accept())
+	for _, addr := range own {
+		rule(tcp, f.isNear(arriving, addr), sets.clients.contains(), sets.clients.update(nearIdle), accept())
+	}
+	rule(tcp, sets.clients.contains(), sets.clients.update(farIdle), accept())
+	rule(f.isICMP(f.echoRequest), sets.pings.update(briefly), accept())
+
+	// The rest may be answers to the pod, which a VPN gateway can return through the primary network.
+	rule(tcp, sets.opened.contains(), sets.opened.update(nearIdle), accept())
+	rule(sets.opened.contains(), accept())
+	rule(sets.overflow.contains(), accept())
+	// This connection is older than the table, or was idle for too long.
+	rule(tcp, hasServicePort(arriving), sets.clients.add(briefly, nearIdle))
+	for _, datagram := range datagramProtocols() {
+		rule(datagram, sets.flows.update(briefly))
+	}
+}
+
+// depart adds the chains that recognize replies among the packets from a primary address.
+func (w *replyWriter) depart(f replyFamily, own []netip.Addr) {
+	sets := f.sets(departing)
+	isReply := verdictFor(unix.NFT_GOTO, "reply")
+
+	rule := w.chain(f, "datagram")
+	rule(sets.opened.contains(), sets.opened.update(briefly), accept())
+	rule(sets.flows.contains(), sets.flows.update(briefly), isReply)
+	// Another link is probably the wrong one for a near peer, so its requests may still move the flow.
+	for _, addr := range own {
+		rule(w.onPrimary(unix.NFT_META_OIF, unix.NFT_CMP_NEQ), f.isNear(departing, addr), accept())
+	}
+	rule(sets.opened.update(briefly), accept())
+	rule(sets.overflow.update(briefly))
+
+	rule = w.chain(f, "depart")
+	rule(opensTCP(), hasServicePort(departing), sets.opened.update(nearIdle))
+	rule(opensTCP(), accept())
+	rule(isProtocol(unix.IPPROTO_TCP), sets.clients.contains(), isReply)
+	rule(f.isICMP(f.echoReply), sets.pings.contains(), isReply)
+	for _, datagram := range datagramProtocols() {
+		rule(datagram, f.goTo("datagram"))
+	}
+}
+
+// marked adds the chain for replies that have been routed again.
+func (w *replyWriter) marked(f replyFamily) {
+	rule := w.chain(f, "marked")
+	// One of the pod's rules came first. wg-quick's would send a WireGuard server's own packets into its
+	// tunnel for ever, because they no longer have exactly its mark. So leave this flow alone from now on.
+	for _, datagram := range datagramProtocols() {
+		rule(w.onPrimary(unix.NFT_META_OIF, unix.NFT_CMP_NEQ), datagram, f.sets(departing).opened.update(briefly))
+	}
+	// The pod's later chains expect their own mark.
+	rule(changeMark(replyMark, 0))
+	// TCP took its segment size from the route that the mark has overridden.
+	rule(clampSegmentSize())
+}
+
+func hasReplyMark() []byte {
+	return hasBits(loadMeta(unix.NFT_META_MARK), binary.NativeEndian.AppendUint32(nil, replyMark))
 }
