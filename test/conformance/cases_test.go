@@ -181,6 +181,7 @@ func isolation() []testCase {
 			number: "B25", nads: netk, def: new("netk@foo0"), steps: []step{withEvent(refused(DefaultAnnotation, "foo0", "eth0"))},
 			multus: "renames eth0, which the kubelet needs",
 		},
+		{number: "B25", variant: "the runtime's name", nads: netk, def: new(`[{"name":"netk","interface":"eth0"}]`), steps: []step{add("pk ADD eth0")}},
 		{
 			number: "B26", conf: cluster, nads: nads, files: files, networks: new("neta"),
 			steps: []step{add("pa ADD eth0", "pk ADD net1", "pd ADD net2", "pb ADD net3")},

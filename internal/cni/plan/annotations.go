@@ -27,7 +27,7 @@ func (p *planner) readAnnotations() {
 			p.def.Namespace = p.conf.MultusNamespace
 			p.explainNamespace(DefaultNetworkAnnotation, p.def)
 		}
-		if p.def.Interface != "" {
+		if p.def.Interface != "" && p.def.Interface != p.in.Sandbox.IfName {
 			p.errorf(elementField(DefaultNetworkAnnotation, 0), "cannot use interface name %s: the container runtime names the default network's interface %s",
 				cnierr.Quote(p.def.Interface), cnierr.Quote(p.in.Sandbox.IfName))
 		}
