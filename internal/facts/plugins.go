@@ -40,16 +40,35 @@ type PluginTraits struct {
 	Ordered     bool // it reads or changes the pod's other interfaces or routes
 	KeepsRoutes bool // in a chain, it leaves the interface's routes as they are
 	OwnPolicies bool // it enforces MultiNetworkPolicies itself
+
+	// Repairable is set if the plugin's DEL and ADD restore a lost link while another IPAM plugin stands in
+	// for its own. ovs-cni, for one, saves ipam.type at ADD, and so would never release the address.
+	Repairable bool
+	// ChecksHostMAC is set if CHECK fails when a host link's MAC address changes. That of bridge 1.10.0
+	// does, although a bridge changes its address whenever a port with a lower one joins.
+	ChecksHostMAC bool
+	// SkipsIPAM is set if DEL does not call IPAM when the namespace is gone. That of host-device 1.10.0
+	// so leaks the address.
+	SkipsIPAM bool
 }
 
 var plugins = map[string]PluginTraits{
-	"bridge":              {LinkKey: BridgeKey, Creates: "bridge", Reach: MayBeLocal, RunsIPAM: true, ReadsMAC: true},
-	"ptp":                 {Creates: "veth", Reach: MayBeLocal, RunsIPAM: true},
-	"macvlan":             {LinkKey: MasterKey, Creates: "macvlan", Reach: AllNodes, Stacked: true, HidesPod: true, OnlyLink: true, RunsIPAM: true, ReadsMAC: true},
-	"ipvlan":              {LinkKey: MasterKey, Creates: "ipvlan", Reach: AllNodes, Stacked: true, HidesPod: true, OnlyLink: true, RunsIPAM: true, SharesMAC: true},
-	"vlan":                {LinkKey: MasterKey, Creates: "vlan", Reach: AllNodes, Stacked: true, RunsIPAM: true},
+	"bridge": {
+		LinkKey: BridgeKey, Creates: "bridge", Reach: MayBeLocal,
+		RunsIPAM: true, ReadsMAC: true, Repairable: true, ChecksHostMAC: true,
+	},
+	"ptp": {Creates: "veth", Reach: MayBeLocal, RunsIPAM: true, Repairable: true},
+	"macvlan": {
+		LinkKey: MasterKey, Creates: "macvlan", Reach: AllNodes,
+		Stacked: true, HidesPod: true, OnlyLink: true, RunsIPAM: true, ReadsMAC: true, Repairable: true,
+	},
+	"ipvlan": {
+		LinkKey: MasterKey, Creates: "ipvlan", Reach: AllNodes,
+		Stacked: true, HidesPod: true, OnlyLink: true, RunsIPAM: true, SharesMAC: true, Repairable: true,
+	},
+	"vlan":                {LinkKey: MasterKey, Creates: "vlan", Reach: AllNodes, Stacked: true, RunsIPAM: true, Repairable: true},
 	"macvtap":             {Stacked: true, HidesPod: true, ReadsMAC: true},
-	"host-device":         {Reach: AllNodes, TakesDevice: true, RunsIPAM: true},
+	"host-device":         {Reach: AllNodes, TakesDevice: true, RunsIPAM: true, SkipsIPAM: true},
 	"sriov":               {Reach: AllNodes, TakesDevice: true, RunsIPAM: true, ReadsMAC: true, Announces: true},
 	"ib-sriov":            {Reach: AllNodes},
 	"ipoib":               {Reach: AllNodes},
@@ -57,14 +76,14 @@ var plugins = map[string]PluginTraits{
 	"tap":                 {RunsIPAM: true, ReadsMAC: true},
 	"ovs":                 {ReadsMAC: true, Announces: true},
 	"ovn-k8s-cni-overlay": {ReadsMAC: true, ReadsIPs: true, OwnPolicies: true},
-	"tuning":              {ReadsMAC: true, KeepsRoutes: true},
-	"bandwidth":           {Creates: "ifb", KeepsRoutes: true},
-	"portmap":             {KeepsRoutes: true},
-	"firewall":            {KeepsRoutes: true},
+	"tuning":              {ReadsMAC: true, KeepsRoutes: true, Repairable: true},
+	"bandwidth":           {Creates: "ifb", KeepsRoutes: true, Repairable: true},
+	"portmap":             {KeepsRoutes: true, Repairable: true},
+	"firewall":            {KeepsRoutes: true, Repairable: true},
 	"bond":                {Creates: "bond", Ordered: true},
-	"vrf":                 {Creates: "vrf", Ordered: true},
-	"sbr":                 {Ordered: true},
-	"route-override":      {Ordered: true},
+	"vrf":                 {Creates: "vrf", Ordered: true, Repairable: true},
+	"sbr":                 {Ordered: true, Repairable: true},
+	"route-override":      {Ordered: true, Repairable: true},
 }
 
 // aliases are the names under which OpenShift installs plugins.

@@ -272,6 +272,8 @@ func failures() []testCase {
 }
 
 // routeCases use a real namespace whose interfaces match the delegates' results.
+func setStrict(r *Rig) { r.Set(`{"strict":true}`) }
+
 func routeCases() []testCase {
 	const (
 		eth4, eth6 = "default via 10.1.0.1 dev eth0 metric 0", "default via fd01::1 dev eth0 metric 1024"
@@ -298,7 +300,7 @@ func routeCases() []testCase {
 	b48 := route("B48", "", `["10.2.0.1"]`, step{verb: "ADD", calls: both, defaults: []string{net4, eth6}})
 	b48.multus = "eth0 keeps its default; older releases also lost the one of IPv6"
 	b49 := route("B49", "", `["10.2.0.1","fd02::1"]`, step{verb: "ADD", calls: both, defaults: []string{net4, net6}})
-	b49.steps = append(b49.steps, step{verb: "CHECK", calls: []string{"pa CHECK eth0", "pb CHECK net1"}, defaults: []string{net4, net6}, also: func(t *testing.T, r *Rig, o Outcome) {
+	b49.steps = append(b49.steps, step{do: "strict is set", act: setStrict, verb: "CHECK", calls: []string{"pa CHECK eth0", "pb CHECK net1"}, defaults: []string{net4, net6}, also: func(t *testing.T, r *Rig, o Outcome) {
 		t.Helper()
 		if eth0 := given(t, r, o, "pa CHECK eth0 prevResult"); strings.Contains(eth0, `"dst":"0.0.0.0/0"`) || strings.Contains(eth0, `"dst":"::/0"`) {
 			t.Errorf("eth0's prevResult still has a default route: %s", eth0)
@@ -425,7 +427,8 @@ func verbs() []testCase {
 	return []testCase{
 		{
 			number: "B61", nads: old, networks: new("neta,old"), steps: []step{
-				add(ok1, "pb ADD net1", "pd ADD net2"), {verb: "CHECK", calls: []string{"pa CHECK eth0", "pb CHECK net1"}},
+				add(ok1, "pb ADD net1", "pd ADD net2"), {verb: "CHECK", calls: []string{"pa CHECK eth0"}},
+				{do: "strict is set", act: setStrict, verb: "CHECK", calls: []string{"pa CHECK eth0", "pb CHECK net1"}},
 			},
 			multus: "checks only pa, or nothing",
 		},
@@ -434,8 +437,8 @@ func verbs() []testCase {
 			nads: map[string]string{"default/neta": `{"cniVersion":"1.0.0","type":"pb","fail":{"CHECK":{"code":42,"msg":"link was renamed"}}}`},
 			steps: []step{
 				add(ok1, "pb ADD net1"),
-				{verb: "CHECK", warn: "link was renamed"},
-				{do: "strict is set", act: func(r *Rig) { r.Set(`{"strict":true}`) }, verb: "CHECK", code: 42, words: []string{"link was renamed"}},
+				{verb: "CHECK", calls: []string{"pa CHECK eth0"}},
+				{do: "strict is set", act: setStrict, verb: "CHECK", code: 42, words: []string{"link was renamed"}},
 			},
 			multus: "never checks secondary networks",
 		},

@@ -128,7 +128,7 @@ func weftFields() []field {
 		{Key{"announceAddresses", "true", "send gratuitous ARP and IPv6 neighbour advertisements for the addresses of secondary interfaces. In the agent's configuration, it also applies to claimed devices"}, flag(func(c *Conf) *bool { return &c.AnnounceAddresses })},
 		{Key{"keepPrimaryRoutes", "true", "add routes and rules to a pod whose secondary networks would take over the traffic of probes, Services or other pods"}, flag(func(c *Conf) *bool { return &c.KeepPrimaryRoutes })},
 		{Key{"clusterRoutes", "", "CIDRs and addresses that keepPrimaryRoutes keeps on the primary network, such as the pod CIDR and a node-local DNS address. The agent adds the cluster's ServiceCIDRs"}, setClusterRoutes},
-		{Key{"strict", "false", "fail instead of warning: requests that violate the NPWG specification, a resourceName without devices, and CHECK of a secondary network or an unknown sandbox"}, flag(func(c *Conf) *bool { return &c.Strict })},
+		{Key{"strict", "false", "fail instead of warning: requests that violate the NPWG specification and a resourceName without devices; also run CHECK for every network, and fail it for an unknown sandbox"}, flag(func(c *Conf) *bool { return &c.Strict })},
 		{Key{"forbiddenRequests", "", "what no pod may request: a list of ips, mac, cni-args, default-route and default-network"}, setForbiddenRequests},
 		{Key{"kubeletDir", defaultKubeletDir, "the kubelet's root directory"}, setKubeletDir},
 		{Key{"devicePluginDir", "(device-plugins in kubeletDir)", "directory with the kubelet's device checkpoint"}, path(func(c *Conf) *string { return &c.DevicePluginDir })},

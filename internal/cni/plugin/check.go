@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io/fs"
 	"net/netip"
-	"strings"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
@@ -18,27 +17,33 @@ import (
 	"github.com/weftnet/weft/internal/host/slots"
 )
 
-// cmdCheck verifies a sandbox's attachments. CRI-O replaces a sandbox whose CHECK fails, and healthy
-// pods do fail it: sbr moves routes, KubeVirt renames links, and pods older than Weft have no
-// record. So unless strict is set, only the primary network's failure is an error.
+// cmdCheck verifies a sandbox's attachments. CRI-O sends CHECK for every pod when it restarts, and the
+// kubelet replaces a pod that fails it. Healthy pods do: VPN clients and sbr move routes, and KubeVirt
+// renames links. So unless strict is set, CHECK does what it does with Multus, whose generated
+// configuration gets none, and which otherwise checks only the primary network.
 func (h *handler) cmdCheck(ctx context.Context) ([]byte, error) {
 	if err := h.configure(); err != nil {
 		return nil, err
 	}
+	// CRI-O uses the conflist of the pod's ADD. The agents of all versions have set primaryConf in it.
+	if h.conf.PrimaryConf != "" && !h.conf.Strict {
+		return nil, nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	primary, other := h.checkSandbox(ctx)
+	failed, unchecked := h.checkSandbox(ctx)
+	if unchecked == nil {
+		return nil, failed
+	}
 	if h.conf.Strict {
-		return nil, errors.Join(primary, other)
+		return nil, unchecked
 	}
-	if other != nil {
-		h.log.warn("ignoring a CHECK failure because strict is not set: " + strings.ReplaceAll(other.Error(), "\n", "; "))
-	}
-	return nil, primary
+	h.log.warn("skipping CHECK because strict is not set: " + unchecked.Error())
+	return nil, nil
 }
 
-// checkSandbox returns the primary network's failure separately from all other problems.
-func (h *handler) checkSandbox(ctx context.Context) (primary, other error) {
+// checkSandbox returns the failures of the attachments, or else why it could not check them.
+func (h *handler) checkSandbox(ctx context.Context) (failed, unchecked error) {
 	if err := h.open(); err != nil {
 		return nil, err
 	}
@@ -67,13 +72,11 @@ func (h *handler) checkSandbox(ctx context.Context) (primary, other error) {
 	defer slots.Release(slot)
 	t := &transaction{handler: h, rec: rec, slot: slot}
 	for i, a := range s.Attachments {
-		if err := t.checkAttachment(ctx, s, i); a.Default {
-			primary = err
-		} else {
-			other = errors.Join(other, err)
+		if a.Default || h.conf.Strict {
+			failed = errors.Join(failed, t.checkAttachment(ctx, s, i))
 		}
 	}
-	return primary, other
+	return failed, nil
 }
 
 func (h *handler) unknownContainer() error {

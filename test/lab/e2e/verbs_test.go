@@ -156,7 +156,7 @@ func (r *rig) containers() map[string]string {
 	return byPod
 }
 
-// A broken secondary network fails CHECK only under strict; a broken primary network always does.
+// A broken network fails CHECK only under strict.
 // STATUS fails while the primary config is missing.
 func TestCheckAndStatus(t *testing.T) {
 	r := newRig(t)
@@ -186,6 +186,10 @@ func TestCheckAndStatus(t *testing.T) {
 		t.Error("without a secondary interface, not strict: ", err)
 	}
 	r.inNetwork(pod, "ip", "address", "flush", "dev", "eth0")
+	if _, err := r.runtime(check); err != nil {
+		t.Error("without the primary address, not strict: ", err)
+	}
+	check.Strict = true
 	if _, err := r.runtime(check); err == nil || !strings.Contains(err.Error(), "eth0") {
 		t.Errorf("without the primary address: %v", err)
 	}

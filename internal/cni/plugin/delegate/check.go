@@ -9,11 +9,6 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 )
 
-// checksHostMAC reports whether a plugin's CHECK fails when a host link's MAC address changes. bridge
-// 1.10.0 does, although a bridge changes its address whenever a port with a lower one joins. CRI-O
-// runs CHECK after each ADD, so this would fail healthy pods.
-func checksHostMAC(pluginType string) bool { return pluginType == "bridge" }
-
 // withoutHostMACs removes the MAC addresses of host links from a result. It returns invalid input
 // unchanged.
 func withoutHostMACs(result json.RawMessage) json.RawMessage {

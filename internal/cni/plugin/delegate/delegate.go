@@ -180,7 +180,7 @@ func (r *Runner) Check(ctx context.Context, c Call) error {
 	}
 	for i, plugin := range c.Network.Plugins {
 		k := injected{prevResult: prev, runtimeConfig: c.RuntimeConfig}
-		if checksHostMAC(plugin.Type) {
+		if plugin.Traits().ChecksHostMAC {
 			k.prevResult = withoutHostMACs(prev)
 		}
 		if _, err := r.runPlugin(ctx, &c, cmdCheck, i, k); err != nil {

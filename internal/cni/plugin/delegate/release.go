@@ -8,14 +8,10 @@ import (
 	"encoding/json"
 )
 
-// skipsIPAM reports whether a plugin's DEL returns without calling IPAM when the namespace is gone.
-// host-device 1.10.0 does, which leaks the address.
-func skipsIPAM(pluginType string) bool { return pluginType == "host-device" }
-
 // releaseIPAM runs the IPAM DEL that plugin i skipped, with the same input. It is idempotent.
 func (r *Runner) releaseIPAM(ctx context.Context, c *Call, i int, k injected) error {
 	plugin := c.Network.Plugins[i]
-	if c.Netns != "" || !skipsIPAM(plugin.Type) {
+	if c.Netns != "" || !plugin.Traits().SkipsIPAM {
 		return nil
 	}
 	var conf struct {
