@@ -199,8 +199,15 @@ func TestLossIsOnlyReportedIfWeftCannotRepairIt(t *testing.T) {
 	}
 	for remedy, prepare := range map[string]func(*lossRig){
 		"Recreate the pod, or enable cni.hotPlug": func(r *lossRig) { r.set("hotPlug", false) },
-		"Restart or migrate the VM.":              editPod(`"uid":`, `"labels":{"kubevirt.io":"virt-launcher"}`),
-		"is privileged or has NET_ADMIN":          editPod(`"nodeName":`, `"initContainers":[{"name":"c","securityContext":{"capabilities":{"add":["NET_ADMIN"]}}}]`),
+		"whether the plugin vendor can run again safely": func(r *lossRig) {
+			r.onHost("ln -s " + filepath.Join(binaries.Plugins(r.t), "tuning") + " " + filepath.Join(r.binDir(), "vendor"))
+			ipam := map[string]any{"type": "host-local", "subnet": "10.9.0.0/24", "dataDir": filepath.Join(r.dir, "ipam")}
+			r.server.Apply(r.nad("lan", map[string]any{"cniVersion": "1.0.0", "plugins": []any{
+				map[string]any{"type": "macvlan", "master": "lan0", "ipam": ipam}, map[string]any{"type": "vendor", "dataDir": r.dir},
+			}}))
+		},
+		"Restart or migrate the VM.":     editPod(`"uid":`, `"labels":{"kubevirt.io":"virt-launcher"}`),
+		"is privileged or has NET_ADMIN": editPod(`"nodeName":`, `"initContainers":[{"name":"c","securityContext":{"capabilities":{"add":["NET_ADMIN"]}}}]`),
 	} {
 		t.Run(remedy, func(t *testing.T) {
 			r := newLossRig(t, "macvlan", "host-local")

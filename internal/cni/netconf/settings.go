@@ -34,6 +34,17 @@ type Settings struct {
 // Traits returns what is known about the plugin's type.
 func (p Plugin) Traits() facts.PluginTraits { return facts.Plugin(p.Type) }
 
+// Unrepairable returns the type of the first plugin that is not known to restore a lost interface safely,
+// or "" if there is none.
+func (n Network) Unrepairable() string {
+	for _, p := range n.Plugins {
+		if !p.Traits().Repairable {
+			return p.Type
+		}
+	}
+	return ""
+}
+
 // Settings decodes the plugin's configuration. A value of the wrong type counts as unset.
 func (p Plugin) Settings() (s Settings) {
 	_ = json.Unmarshal(p.Conf, &s) // the plugin reports it, if it reads the key

@@ -17,7 +17,6 @@ import (
 	"github.com/weftnet/weft/internal/cni/protocol/apply"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/cni/results"
-	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/slots"
@@ -63,8 +62,11 @@ func (h *handler) repair(ctx context.Context, rec *journal.Record, s *record.San
 }
 
 // checkReplaceable returns an error if the plugins' DEL and ADD would destroy or duplicate something
-// that the pod has arranged.
+// that the pod has arranged, or could lose track of the address.
 func checkReplaceable(ns *kernel.Netns, s *record.Sandbox, a *record.Attachment, unbridged bool) error {
+	if plugin := a.Conf.Unrepairable(); plugin != "" {
+		return fmt.Errorf("it is not known whether the plugin %s can run again safely; recreate the pod", plugin)
+	}
 	links, err := ns.Links()
 	if err != nil {
 		return err
@@ -211,5 +213,5 @@ func pinned(a record.Attachment) (record.Attachment, error) {
 // keepsAddresses reports whether a plugin runs an IPAM plugin whose allocation outlives the link. The
 // dhcp daemon renews a lease through the link, so it must learn of the new one.
 func keepsAddresses(p netconf.Plugin) bool {
-	return facts.IPAM(p.IPAM).Configured || p.Traits().RunsIPAM && p.IPAM != "" && p.IPAM != "dhcp"
+	return p.Traits().RunsIPAM && p.IPAM != "" && p.IPAM != "dhcp"
 }

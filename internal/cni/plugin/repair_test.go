@@ -183,3 +183,21 @@ func TestRepairChangesNothingThatThePodArranged(t *testing.T) {
 		})
 	}
 }
+
+// The chained plugin is tuning under a name that Weft does not know.
+func TestRepairLeavesUnknownPluginsAlone(t *testing.T) {
+	r := newTraffic(t, "bridge")
+	r.installAs("vendor", "tuning")
+	r.agent.Network("chain", fmt.Sprintf(`{"cniVersion":"1.0.0","name":"chain","plugins":[{"type":"macvlan","master":"lan0",
+		"ipam":{"type":"host-local","subnet":"198.51.100.0/24","dataDir":%q}},{"type":"vendor","dataDir":%q}]}`, r.leases(), t.TempDir()))
+	r.agent.Ask("chain")
+	r.ok("ADD")
+	r.sh(r.ns, "ip link del net1")
+	r.repair(r.lost("net1"), apply.Done, "whether the plugin vendor can run again safely")
+	if _, restored := r.link("net1"); restored {
+		t.Error("net1 exists, want it to stay lost")
+	}
+	r.ok("DEL")
+	r.wantGone()
+	r.sh(r.ns, "ip link add eth0 type bridge") // for the fixture's cleanup
+}

@@ -121,6 +121,8 @@ func (w *Watcher) reportLoss(l *watchedLink, next *State) {
 		remedy = "Restart or migrate the VM."
 	case l.recorded.Stacked:
 		remedy = "Recreate the pod. Weft does not restore networks that are built on each other."
+	case l.recorded.Unrepairable != "":
+		remedy = "Recreate the pod. Weft does not know whether the plugin " + l.recorded.Unrepairable + " can run again safely."
 	case pod.NetAdmin: // what a pod has built on a link goes with it, so a repair cannot tell whether it is complete
 		remedy = "Recreate the pod. Weft does not restore the interfaces of a pod that is privileged or has NET_ADMIN, because it may have built on them."
 	case !w.opts.Repairs:

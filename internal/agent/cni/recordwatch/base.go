@@ -19,6 +19,8 @@ type Base struct {
 	Bridge string // the bridge that the veth must be a port of, if any
 	// Stacked marks an interface that is built on another one of the pod, or that another is built on.
 	Stacked bool
+	// Unrepairable is a plugin of the network that Weft does not run again, if there is one.
+	Unrepairable string
 }
 
 // baseConf is the part of a network's first plugin that names other links.
@@ -42,6 +44,9 @@ func basesOf(s *record.Sandbox) []Base {
 		var conf baseConf
 		_ = json.Unmarshal(a.Conf.Plugins[0].Conf, &conf) // other plugins may give these keys other types
 		bases[i] = baseOf(a, conf)
+		if bases[i] != (Base{}) {
+			bases[i].Unrepairable = a.Conf.Unrepairable()
+		}
 		if !a.Present(s.Body.Plugged) {
 			continue
 		}

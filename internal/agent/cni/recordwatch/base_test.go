@@ -26,7 +26,7 @@ func TestBaseIsTheHostLinkThatAnInterfaceDependsOn(t *testing.T) {
 		{"bridge", `{"bridge":"br"}`, pair, veth, Base{Index: 9, Name: "veth1", Veth: true, Bridge: "br"}},
 		{"bridge", `{}`, pair, nil, Base{Name: "veth1", Veth: true, Bridge: "cni0"}},
 		{"ptp", `{}`, pair, nil, Base{Name: "veth1", Veth: true}},
-		{"ovs", `{"bridge":"br"}`, pair, veth, Base{Index: 9, Name: "veth1", Veth: true}},
+		{"ovs", `{"bridge":"br"}`, pair, veth, Base{Index: 9, Name: "veth1", Veth: true, Unrepairable: "ovs"}},
 		{"other", `{}`, `{"interfaces":[{"name":"net1","sandbox":"/ns"}]}`, veth, Base{}}, // the peer may be anywhere
 		{"sriov", `{"master":1}`, pair, &record.Link{Kind: "device"}, Base{}},
 	} {
