@@ -25,12 +25,20 @@ func newHost(links map[int]*kernel.HostLink) host {
 		for _, name := range l.AltNames {
 			h.byName[name] = l
 		}
-		// The bridge plugin names a pod's port vethXXXXXXXX. Another veth may lead to another bridge.
-		if isPod := l.Kind == "veth" && strings.HasPrefix(l.Name, "veth") && len(l.Name) == len("vethXXXXXXXX"); l.MasterIndex != 0 && !isPod {
+		if isUplink(l) {
 			h.uplinks[l.MasterIndex] = append(h.uplinks[l.MasterIndex], l)
 		}
 	}
 	return h
+}
+
+// isUplink reports whether a link is a port that may lead from its bridge to other nodes.
+func isUplink(l *kernel.HostLink) bool {
+	// The bridge plugin names a pod's port vethXXXXXXXX. Another veth may lead to another bridge.
+	isPod := l.Kind == "veth" && strings.HasPrefix(l.Name, "veth") && len(l.Name) == len("vethXXXXXXXX")
+	// No program has this tap open, as when a VM is switched off. One that is in use may be a VPN.
+	isIdleTap := l.Kind == "tuntap" && !l.Running
+	return l.MasterIndex != 0 && !isPod && !isIdleTap
 }
 
 // bridges returns State.Bridges.

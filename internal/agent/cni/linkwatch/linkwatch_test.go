@@ -109,6 +109,7 @@ func TestEventsForEachStateOfTheHostsLinks(t *testing.T) {
 		"another bridge":             {bridged, links{link(1, "br1"), link(2, "br0"), podPort}, "ip link set " + veth + " master br0"},
 		"no bridge":                  {bridged, links{bridge, link(7, veth)}, "no longer a port of bridge br0"},
 		"no uplink":                  {bridged, links{bridge, podPort}, ""},
+		"idle tap":                   {bridged, links{bridge, podPort, {Link: kernel.Link{Index: 2, Name: "vnet0", Kind: "tuntap", Up: true}, MasterIndex: bridge.Index}}, ""},
 		"uplink down":                {bridged, links{bridge, podPort, link(2, "eth1", port, down)}, "ip link set eth1 up"},
 		"one of two uplinks is down": {bridged, links{bridge, podPort, link(2, "eth1", port, down), link(3, "veth-up", port)}, ""},
 	} {
