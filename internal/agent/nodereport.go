@@ -9,6 +9,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/hostlink/local"
+	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/kube/nodereport"
 )
 
@@ -30,6 +31,9 @@ func (a *Agent) nodeReport() nodereport.Report {
 	}
 	if a.cfg.CNI.Enabled {
 		r.InspectCNI(state.Paths.BinDir, state.Conf.Path)
+		if why, remedy := journal.Unwritable(state.Paths.StateDir); why != "" {
+			r.Problems = append(r.Problems, "the state directory "+state.Paths.StateDir+" "+why+"; "+remedy)
+		}
 		r.OtherPlugins = otherPlugins(&r, a.observer.Sandboxes())
 		if a.cluster.SyncError() == nil {
 			reportHostLinks(&r, a.cluster.NADs(), local.Links)

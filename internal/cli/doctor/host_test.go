@@ -55,30 +55,6 @@ func TestPermissionsMatchManifests(t *testing.T) {
 	}
 }
 
-func TestPropagation(t *testing.T) {
-	const info = `21 1 8:1 / / rw,relatime shared:1 - ext4 /dev/sda1 rw
-22 21 0:20 / /run rw,nosuid - tmpfs tmpfs rw
-23 22 0:20 /netns /run/netns rw,nosuid shared:7 master:2 - tmpfs tmpfs rw
-24 21 0:21 / /with\040space rw - tmpfs tmpfs rw shared:9
-25 21 0:22 / /run/netns2 rw - tmpfs tmpfs rw
-short line
-`
-	for path, want := range map[string]struct {
-		point  string
-		shared bool
-	}{
-		"/run/netns": {"/run/netns", true}, "/run/netns/x": {"/run/netns", true}, "/run/weft": {"/run", false},
-		"/var": {"/", true}, "/with space/a": {"/with space", false}, "/run/netns3": {"/run", false},
-	} {
-		if point, shared := propagation(info, path); point != want.point || shared != want.shared {
-			t.Errorf("%s: %s %t, want %s %t", path, point, shared, want.point, want.shared)
-		}
-	}
-	if point, shared := propagation("", "/a"); point != "" || shared {
-		t.Errorf("nothing: %q %t", point, shared)
-	}
-}
-
 func TestHostRoot(t *testing.T) {
 	dir := t.TempDir()
 	link := func(target, name string) {
@@ -115,15 +91,6 @@ func FuzzHostRoot(f *testing.F) {
 		}
 		if got := hostRoot(dir).path("/l/" + path); got != dir && !strings.HasPrefix(got, dir+"/") {
 			t.Errorf("%q with a link to %q leads to %q", path, target, got)
-		}
-	})
-}
-
-func FuzzPropagation(f *testing.F) {
-	f.Add("21 1 8:1 / / rw,relatime shared:1 - ext4 /dev/sda1 rw\n", "/run/netns")
-	f.Fuzz(func(t *testing.T, info, path string) {
-		if point, shared := propagation(info, path); shared && point == "" {
-			t.Errorf("no mount is shared: %q", info)
 		}
 	})
 }

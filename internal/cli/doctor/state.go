@@ -23,6 +23,7 @@ import (
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/proc"
 	"github.com/weftnet/weft/internal/host/regular"
 	"github.com/weftnet/weft/internal/host/statedir"
 )
@@ -30,7 +31,6 @@ import (
 // Thresholds for free bytes and inodes. Every ADD must write a record of a few KiB.
 const (
 	lowSpace  = 100 << 20
-	noSpace   = 1 << 20
 	lowInodes = 1000
 )
 
@@ -53,6 +53,10 @@ func (d *doctor) checkState() {
 			d.add(ResultFault, check, path+" "+text, "make it a directory owned by root with mode 0700; anyone who can write there can run commands as root")
 		}
 	}
+	if why, remedy := journal.Unwritable(at); why != "" {
+		d.add(ResultFault, check, d.StateDir+" "+why, remedy)
+		return
+	}
 	var st unix.Statfs_t
 	if err := unix.Statfs(at, &st); err != nil {
 		d.skip("the free space of %s: %v", d.StateDir, err)
@@ -62,8 +66,6 @@ func (d *doctor) checkState() {
 	space := fmt.Sprintf("%s has %s MiB free", d.StateDir, strconv.FormatUint(free>>20, 10))
 	const remedy = "free some space; pods cannot start if Weft cannot write their records"
 	switch {
-	case free < noSpace:
-		d.add(ResultFault, check, space, remedy)
 	case free < lowSpace:
 		d.add(ResultWarn, check, space, remedy)
 	case st.Files > 0 && st.Ffree < lowInodes:
@@ -246,46 +248,18 @@ func (d *doctor) checkMounts() {
 		d.info(check, "%s is not accessible: %v", dir, regular.Cause(err))
 		return
 	}
-	b, err := os.ReadFile("/proc/self/mountinfo")
+	mount, err := proc.MountOf(dir)
 	if err != nil {
 		d.skip("mounts: %v", regular.Cause(err))
 		return
 	}
-	point, shared := propagation(string(b), dir)
-	if shared {
-		d.ok(check, "%s (mounted at %s) is shared: containers see new namespaces", dir, point)
+	if mount.Propagated {
+		d.ok(check, "%s (mounted at %s) is shared: containers see new namespaces", dir, mount.Point)
 		return
 	}
-	d.add(ResultWarn, check, fmt.Sprintf("%s (mounted at %s) has no shared mount propagation, so the agent's container does not see the namespaces of new pods", dir, point),
-		"mount --make-rshared "+point)
-}
-
-// propagation finds the mount that contains path in /proc/PID/mountinfo text, and reports whether it
-// is shared.
-func propagation(mountinfo, path string) (point string, shared bool) {
-	for line := range strings.Lines(mountinfo) {
-		fields := strings.Fields(line)
-		if len(fields) < 7 {
-			continue
-		}
-		at := unescape(fields[4])
-		if at != "/" && path != at && !strings.HasPrefix(path, at+"/") || len(at) < len(point) {
-			continue
-		}
-		point, shared = at, false // a later mount hides an earlier one
-		for _, option := range fields[6:] {
-			if option == "-" {
-				break
-			}
-			shared = shared || strings.HasPrefix(option, "shared:")
-		}
-	}
-	return point, shared
-}
-
-// unescape reads the octal escapes of mountinfo.
-func unescape(s string) string {
-	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(s)
+	d.add(ResultWarn, check,
+		fmt.Sprintf("%s (mounted at %s) has no shared mount propagation, so the agent's container does not see the namespaces of new pods", dir, mount.Point),
+		"mount --make-rshared "+mount.Point)
 }
 
 // checkNetnsDir warns if containerd keeps network namespaces outside /run/netns.
