@@ -196,8 +196,8 @@ test-lab: ## test the lab's own code, except its VM
 	cd $(LAB) && $(TEST) . ./bench/... ./box/... ./build/... ./held/... ./image/... ./cmd/...
 
 .PHONY: e2e-multus
-e2e-multus: ## compare ordinary workloads under Weft and under Multus
-	cd $(LAB) && $(TEST) $(E2E) ./parity/...
+e2e-multus: ## compare ordinary workloads under Weft and under Multus (PRIMARY=bridged or routed: on one primary network)
+	cd $(LAB) && $(TEST) $(E2E) -run '/$(PRIMARY)' ./parity/...
 
 .PHONY: e2e-api
 e2e-api: ## run the tests that need a real API server

@@ -19,14 +19,14 @@ import (
 )
 
 // kernelState prints one fact per line, under headings that start with "=". A path shows the effect of all
-// rules and of the order of routes, and a bound path is that of a socket bound to an address of eth0.
+// rules and of the order of routes.
 const kernelState = `
 	state() {
 		echo = $1link; ip -o -d link
 		echo = $1address; ip -o address
 		echo = $1qdisc; tc qdisc
-		echo = $1nftables; nft list ruleset
-		echo = $1sysctl; grep -rs . /proc/sys/net || true
+		echo = $1nftables; nft --terse list ruleset
+		echo = $1sysctl; grep -rs . /proc/sys/net | sed 's/conntrack_count:[1-9].*/conntrack_count:some/'
 		for v in 4 6; do
 			echo = $1route; ip -o -$v route show table all
 			echo = $1rule; ip -$v rule | sed "s/^/IPv$v /"
@@ -35,19 +35,15 @@ const kernelState = `
 	path() { ip -o route get "$@" 2>&1 | sed -E 's/ from [^ ]+//; s/ (src|uid|metric|proto) .*//'; }
 	if [ "$nested" ]; then state inner-; exit; fi
 	state
-	for to in 203.0.113.1 2001:db8:ff::1; do
-		free=$(path $to); echo = path; echo "$to: $free"
-		case $to in *:*) v=6;; *) v=4;; esac
-		for from in $(ip -br -$v address show dev eth0 scope global | grep -o '[0-9a-f.:]*/' | tr -d /); do
-			echo = bound-path; [ "$(path $to from $from)" = "$free" ] && echo "$from: the same" || echo "$from: another"
-		done
-	done`
+	echo = path
+	for to in 203.0.113.1 2001:db8:ff::1; do echo "$to: $(path $to)"; done`
 
 // facts returns what a pod has, as lines of the form "aspect: text".
 func (n *node) facts(ctx context.Context, w workload) ([]string, error) {
+	facts, errConnections := n.connections(w) // first, so that the state shows whether the pod tracks them
 	state, errState := n.inPod(ctx, w, kernelState)
-	if strings.Contains(w.script, "$inner") && n.exists("/run/netns/"+w.name) {
-		inner, err := n.Exec(ctx, "nested=1", "nsenter", "--net=/run/netns/"+w.name, "sh", "-ec", kernelState)
+	if strings.Contains(w.script, "$inner") && n.exists(w.inner()) {
+		inner, err := n.Exec(ctx, "nested=1", "nsenter", "--net="+w.inner(), "sh", "-ec", kernelState)
 		state, errState = state+inner, errors.Join(errState, err)
 	}
 	if w.neighbour != "" {
@@ -56,10 +52,9 @@ func (n *node) facts(ctx context.Context, w workload) ([]string, error) {
 	}
 	status, errStatus := n.networkStatus(ctx, w)
 	warnings, errWarnings := n.warnings(ctx, w)
-	if err := errors.Join(errState, errStatus, errWarnings); err != nil {
+	if err := errors.Join(errConnections, errState, errStatus, errWarnings); err != nil {
 		return nil, err
 	}
-	var facts []string
 	var aspect, table string
 	for line := range strings.Lines(normalize(state + status)) {
 		line = strings.Join(strings.Fields(line), " ")
@@ -86,9 +81,9 @@ func (n *node) exists(file string) bool {
 var (
 	linkMAC = regexp.MustCompile(`(?m)^\d+: ([^:@]+).* link/ether (\S+)`)
 	// random matches what differs between any two pods: indexes and identifiers outside the pod, addresses that
-	// are derived from a random MAC, counters and keys.
+	// are derived from a random MAC, timers and keys.
 	random = regexp.MustCompile(`@if\d+|cni-[0-9a-f]+|fe80::[0-9a-f:]*:[0-9a-f]{1,4}\b|(bridge_id|designated_\w+|root_id|\w+_timer) +\S+|` +
-		`(conntrack_count|_key|_secret):.*`)
+		`(_key|_secret):.*`)
 )
 
 // normalize replaces each MAC that no workload chose with the name of the first link that has it.
@@ -141,9 +136,13 @@ func (n *node) hasWarning(ctx context.Context, w workload, reason string) error 
 }
 
 // differences returns the facts that only Multus' pod has, each after "-", and those of only Weft's after "+".
+// It omits a connection that works only with Weft, if it leaves by the same links.
 func differences(multus, weft []string) (all []string) {
 	surplus := map[string]int{}
 	for _, fact := range multus {
+		if working := strings.Replace(fact, " fails by ", " works by ", 1); slices.Contains(weft, working) {
+			fact = working
+		}
 		surplus[fact]--
 	}
 	for _, fact := range weft {

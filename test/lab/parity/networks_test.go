@@ -62,19 +62,19 @@ func networks() map[string]string {
 		"stacked": `"type":"macvlan","master":"net1","linkInContainer":true,` + pool("172.19.1.0/24", ""),
 		"tap":     `"type":"tap","mac":"` + chosenMACs + `00:09","mtu":1400`,
 		"vlan":    `"type":"vlan","master":"data","vlanId":100,` + pool("172.19.2.0/24", ""),
-		"ipvlan":  `"type":"ipvlan","master":"jumbo-switch",` + pool("172.19.3.0/24", ""),
+		"ipvlan":  `"type":"ipvlan","master":"spare",` + pool("172.19.3.0/24", ""),
 		"vrf":     chain(macvlan("data", pool("172.19.4.0/24", "")), `"type":"vrf","vrfname":"signalling"`),
 		"flaky":   macvlan("flaky", pool("172.19.5.0/24", "")),
 		"doomed":  macvlan("doomed", `"mac":"`+chosenMACs+`00:0a",`+pool("172.19.6.0/24", "")),
 	}
 }
 
-func createNetworks(t *testing.T) {
-	t.Helper()
+func createNetworks(tb testing.TB) {
+	tb.Helper()
 	var manifest strings.Builder
 	for name, config := range networks() {
 		fmt.Fprintf(&manifest, `{"apiVersion":"k8s.cni.cncf.io/v1","kind":"NetworkAttachmentDefinition","metadata":{"name":%q},"spec":{"config":%q}}`,
 			name, fmt.Sprintf(`{"cniVersion":"1.0.0","name":%q,%s}`, name, config))
 	}
-	lab.Apply(t, manifest.String(), "--server-side", "--validate=false")
+	lab.Apply(tb, manifest.String(), "--server-side", "--validate=false")
 }

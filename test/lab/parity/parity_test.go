@@ -2,7 +2,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package parity_test runs the same workloads through thick Multus and through Weft, and compares what the
-// pods get. The migration guide lists the differences that it accepts.
+// pods get, which of their connections work, and by which links. The migration guide lists the differences
+// that it accepts.
 package parity_test
 
 import (
@@ -10,8 +11,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -30,10 +31,30 @@ type comparison struct {
 	passed       int             // comparisons
 }
 
+// stage says whether the workloads' scripts have run.
+type stage int
+
+const (
+	attached stage = iota
+	running
+)
+
 func TestOnlyDocumentedDifferences(t *testing.T) {
-	c := &comparison{table: readTable(t), shown: map[string]bool{}}
-	c.weft, c.switchedOff, c.multus = startWeft(t, "weft", nil), startWeft(t, "off", c.table), startMultus(t)
-	createNetworks(t)
+	for _, p := range primaries() {
+		t.Run(p.name, func(t *testing.T) {
+			c := &comparison{table: readTable(t), shown: map[string]bool{}}
+			c.weft = startWeft(t, "weft", p, nil)
+			c.switchedOff = startWeft(t, "off", p, c.table)
+			c.multus = startMultus(t, p)
+			createNetworks(t)
+			c.runWorkloads(t)
+			t.Run("damaged", c.detectDamage)
+		})
+	}
+}
+
+func (c *comparison) runWorkloads(t *testing.T) {
+	t.Helper()
 	all := workloads()
 	for i := range all {
 		all[i].unsupported = c.multus.probe(t.Context(), all[i].needs)
@@ -41,7 +62,7 @@ func TestOnlyDocumentedDifferences(t *testing.T) {
 	supported := slices.DeleteFunc(slices.Clone(all), func(w workload) bool { return w.unsupported != nil })
 
 	c.onNodes(t, supported, func(n *node, w workload) error { return n.attach(t.Context(), w) })
-	t.Run("attached", func(t *testing.T) { c.compare(t, all) })
+	t.Run("attached", func(t *testing.T) { c.compare(t, all, attached) })
 
 	c.onNodes(t, supported, func(n *node, w workload) error { return n.work(t.Context(), w) })
 	// The agent reports these last, so it has by then also seen what the other workloads did.
@@ -50,14 +71,17 @@ func TestOnlyDocumentedDifferences(t *testing.T) {
 			eventually.NoError(t, w.name+": the event "+w.awaits, func() error { return c.weft.hasWarning(t.Context(), w, w.awaits) })
 		}
 	}
-	t.Run("running", func(t *testing.T) { c.compare(t, all) })
+	t.Run("running", func(t *testing.T) { c.compare(t, all, running) })
 
 	for _, r := range c.table {
 		if !c.shown[r.title] && c.passed == 2*len(supported) { // otherwise -run or a failure hides some
 			t.Errorf("no workload shows the row %q of %s", r.title, guide)
 		}
 	}
-	c.onNodes(t, supported, func(n *node, w workload) error { return n.detach(t.Context(), w) })
+	t.Cleanup(func() {
+		ctx := context.WithoutCancel(t.Context())
+		c.onNodes(t, supported, func(n *node, w workload) error { return n.detach(ctx, w) })
+	})
 }
 
 // onNodes calls f for one workload after the other, so that each gets the same addresses on all nodes.
@@ -79,43 +103,64 @@ func (c *comparison) onNodes(t *testing.T, all []workload, f func(*node, workloa
 	}
 }
 
-func (c *comparison) compare(t *testing.T, all []workload) {
+func (c *comparison) compare(t *testing.T, all []workload, s stage) {
 	t.Helper()
-	// Duplicate address detection and status writes finish in the background. The workloads share the wait.
-	deadline := time.Now().Add(eventually.Timeout)
+	var mu sync.Mutex
+	var group errgroup.Group
+	group.SetLimit(3) // a comparison often waits for the connections that fail
 	for _, w := range all {
-		t.Run(w.name, func(t *testing.T) {
-			if w.unsupported != nil {
-				t.Skipf("the kernel has no %s links: %v", w.needs, w.unsupported)
-			}
-			var shown []row
-			eventually.Within(t, max(0, time.Until(deadline)), "only the differences of "+guide, func() (err error) {
-				shown, err = c.rowsShown(t.Context(), w)
-				return err
+		group.Go(func() error {
+			t.Run(w.name, func(t *testing.T) {
+				if w.unsupported != nil {
+					t.Skipf("the kernel has no %s links: %v", w.needs, w.unsupported)
+				}
+				// Duplicate address detection, status writes and the handshakes of VPNs finish in the background.
+				var shown []row
+				eventually.NoError(t, "only the differences of "+guide, func() (err error) {
+					shown, err = c.rowsShown(t.Context(), w, s)
+					return err
+				})
+				mu.Lock()
+				defer mu.Unlock()
+				c.passed++
+				for _, r := range shown {
+					c.shown[r.title] = true
+				}
 			})
-			c.passed++
-			for _, r := range shown {
-				c.shown[r.title] = true
-			}
+			return nil
 		})
 	}
+	must(t, group.Wait())
 }
 
 // rowsShown returns the rows that explain how Weft's pod differs, and checks their off switches.
-func (c *comparison) rowsShown(ctx context.Context, w workload) ([]row, error) {
-	want, errMultus := c.multus.facts(ctx, w)
-	got, errWeft := c.weft.facts(ctx, w)
-	if err := errors.Join(errMultus, errWeft); err != nil {
+func (c *comparison) rowsShown(ctx context.Context, w workload, s stage) ([]row, error) {
+	var want, got []string
+	var both errgroup.Group
+	both.Go(func() (err error) {
+		want, err = c.multus.facts(ctx, w)
+		return err
+	})
+	both.Go(func() (err error) {
+		got, err = c.weft.facts(ctx, w)
+		return err
+	})
+	if err := both.Wait(); err != nil {
 		return nil, err
 	}
 	shown, err := explain(c.table, w, differences(want, got))
+	if s == attached {
+		err = errors.Join(err, lacking("Weft", got, promised(c.table, w)))
+	} else {
+		err = errors.Join(err, lacking("Multus", want, w.has), lacking("Weft", got, w.has))
+	}
 	if err != nil || !slices.ContainsFunc(shown, row.hasSwitch) {
 		return shown, err
 	}
 	if got, err = c.switchedOff.facts(ctx, w); err != nil {
 		return nil, err
 	}
-	if _, err := explain(slices.DeleteFunc(slices.Clone(c.table), row.hasSwitch), w, differences(want, got)); err != nil {
+	if _, err := explain(switchedOff(c.table), w, differences(want, got)); err != nil {
 		return nil, fmt.Errorf("with every off switch: %w", err)
 	}
 	return shown, nil

@@ -4,6 +4,7 @@
 package parity_test
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -33,47 +34,103 @@ func (r row) hasSwitch() bool { return r.offKey != "" }
 type scope struct {
 	applies func(workload) bool
 	lines   []string // regular expressions for whole lines
+	// promises returns regular expressions for facts that Weft's pod has until its scripts run. Without them, a pod
+	// that lacks the feature would pass, because it does not differ.
+	promises func(workload) []string
 }
 
 // scopes returns the scope of each title.
 func scopes() map[string]scope {
-	const primary = `(10\.244\.1\.\d+|fd00:244:1::\w+)`
 	return map[string]scope{
-		"default-route": {
-			func(w workload) bool { return strings.Contains(w.networks, "default-route") },
-			[]string{`[-+]route: default .*`, `[-+]path: .*`, `[-+]network-status: \d gateway .*`},
-		},
-		"Replies and Services": {
-			func(w workload) bool { return w.captures },
-			[]string{
-				`\+rule: IPv. 32765: from ` + primary + ` (fwmark 0x10000000|to (10\.244\.1\.1|fd00:244:1::1)) lookup 9479`,
-				`\+route: .* dev eth0 table 9479.*`,
-				`\+route: 10\.96\.0\.0/\d+ via 10\.244\.1\.1 dev eth0 proto static metric 9479`,
-				`\+nftables: table inet weft-primary .*`,
-				`-sysctl: /proc/sys/net/ipv4/conf/eth0/rp_filter:[01]`, `\+sysctl: /proc/sys/net/ipv4/conf/eth0/rp_filter:2`,
-			},
-		},
+		"default-route":        defaultRouteScope(),
+		"Replies and Services": repliesScope(),
 		"Announcements": {
-			func(w workload) bool { return w.neighbour != "" },
-			[]string{`-neighbour: lladdr ` + previousMAC, `\+neighbour: lladdr MAC\(net1\)`},
+			applies: func(w workload) bool { return w.neighbour != "" },
+			lines:   []string{`-neighbour: lladdr ` + previousMAC, `\+neighbour: lladdr MAC\(net1\)`},
 		},
 		"Empty dns": {
-			func(workload) bool { return true },
-			[]string{`-network-status: \d dns {}`},
+			applies: func(workload) bool { return true },
+			lines:   []string{`-network-status: \d dns {}`},
 		},
 		"Implied gateway": {
-			func(w workload) bool { return w.networks == "lan-default" },
-			[]string{`-network-status: 1 gateway \[".u003cnil.u003e"\]`, `\+network-status: 1 gateway \["192.0.2.1"\]`},
+			applies: func(w workload) bool { return w.networks == "lan-default" },
+			lines:   []string{`-network-status: 1 gateway \[".u003cnil.u003e"\]`, `\+network-status: 1 gateway \["192.0.2.1"\]`},
 		},
 		"Lost interfaces": {
-			func(w workload) bool { return w.awaits == "InterfaceLost" },
-			[]string{`\+event: InterfaceLost: .*`, `-network-status: 1 .*`},
+			applies: func(w workload) bool { return w.awaits == "InterfaceLost" },
+			lines:   []string{`\+event: InterfaceLost: .*`, `-network-status: 1 .*`},
 		},
 		"Host links": {
-			func(w workload) bool { return w.awaits == "HostLinkDown" },
-			[]string{`\+event: HostLinkDown: .*`},
+			applies: func(w workload) bool { return w.awaits == "HostLinkDown" },
+			lines:   []string{`\+event: HostLinkDown: .*`},
 		},
 	}
+}
+
+// unlisted matches the routes of a pod to what is outside its subnets, the Service range and clusterRoutes.
+const unlisted = `(to the node|to a (local|remote) pod|(bound )?to the Internet|through the pod) IPv. ...`
+
+// restored matches the routes that Weft keeps on the primary network.
+const restored = `(from (the node|a local pod|a remote pod|an external client)|to a Service) IPv. ...`
+
+func asksDefaultRoute(w workload) bool { return strings.Contains(w.networks, "default-route") }
+
+// switchedOff returns the rows that hold with every off switch. default-route has none, and then takes
+// replies and Services too.
+func switchedOff(table []row) []row {
+	unprotected := scope{applies: asksDefaultRoute, lines: []string{`-connection: ` + restored + ` .*`, `\+connection: ` + restored + ` \w+ by \[(net\d)?\]`}}
+	return append(slices.DeleteFunc(slices.Clone(table), row.hasSwitch), row{scope: unprotected})
+}
+
+func defaultRouteScope() scope {
+	return scope{
+		applies: asksDefaultRoute,
+		lines: []string{
+			`[-+]route: default .*`, `[-+]path: .*`, `[-+]network-status: \d gateway .*`,
+			`-connection: ` + unlisted + ` \w+ by \[.*\]`, `\+connection: ` + unlisted + ` \w+ by \[net\d\]`,
+		},
+		promises: func(w workload) []string {
+			versions := []string{"IPv4"}
+			if strings.Contains(w.networks, "::") {
+				versions = append(versions, "IPv6")
+			}
+			return each(`connection: %s %s %s works by \[net\d\]`, []string{"to the Internet", "bound to the Internet"}, versions)
+		},
+	}
+}
+
+func repliesScope() scope {
+	const (
+		own  = `(10\.244\.1\.\d+|fd00:244:1::\w+)`
+		node = `(10\.244\.1\.1|fd00:244:1::1|192\.0\.2\.10|2001:db8::10)`
+	)
+	return scope{
+		applies: func(w workload) bool { return w.captures },
+		lines: []string{
+			`\+rule: IPv. 32765: from ` + own + ` (fwmark 0x10000000/0x10000000|to ` + node + `) lookup 9479`,
+			`[-+]rule: IPv. 3276[345]: (not from all fwmark 0xca6c lookup 51820|from all lookup main suppress_prefixlength 0)`, // wg-quick's move up
+			`\+route: .* dev eth0 table 9479.*`,
+			`\+route: 10\.96\.0\.0/\d+ via (10\.244\.1\.1|169\.254\.1\.1) dev eth0 proto static metric 9479`,
+			`\+nftables: table inet weft-primary .*`,
+			`-sysctl: /proc/sys/net/ipv4/conf/eth0/rp_filter:[01]`, `\+sysctl: /proc/sys/net/ipv4/conf/eth0/rp_filter:2`,
+			`-connection: ` + restored + ` fails by \[.*\]`, `\+connection: ` + restored + ` works by \[eth0\]`,
+		},
+		promises: func(workload) []string {
+			const format = `connection: %s %s %s works by \[eth0\]`
+			inbound := []string{"from the node", "from a local pod", "from a remote pod", "from an external client"}
+			return append(each(format, inbound, []string{"IPv4", "IPv6"}), each(format, []string{"to a Service"}, []string{"IPv4"})...)
+		},
+	}
+}
+
+// each formats every combination of a route, an IP version and a protocol.
+func each(format string, routes, versions []string) (all []string) {
+	for _, route := range routes {
+		for _, version := range versions {
+			all = append(all, fmt.Sprintf(format, route, version, "tcp"), fmt.Sprintf(format, route, version, "udp"))
+		}
+	}
+	return all
 }
 
 func readTable(t *testing.T) (rows []row) {
@@ -116,4 +173,24 @@ func explain(table []row, w workload, differences []string) (used []row, err err
 		return nil, fmt.Errorf("no row explains (-Multus +Weft):\n%s", strings.Join(differences, "\n"))
 	}
 	return used, nil
+}
+
+// promised returns what the rows promise for a workload that has just been attached.
+func promised(table []row, w workload) (patterns []string) {
+	for _, r := range table {
+		if r.promises != nil && r.applies(w) {
+			patterns = append(patterns, r.promises(w)...)
+		}
+	}
+	return patterns
+}
+
+// lacking returns an error for each pattern that matches none of a pod's facts.
+func lacking(role string, facts, patterns []string) (err error) {
+	for _, pattern := range patterns {
+		if !slices.ContainsFunc(facts, regexp.MustCompile("^"+pattern+"$").MatchString) {
+			err = errors.Join(err, fmt.Errorf("the pod of %s lacks %s", role, pattern))
+		}
+	}
+	return err
 }

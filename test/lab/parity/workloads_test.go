@@ -13,11 +13,60 @@ type workload struct {
 	captures bool   // a secondary network takes a route to the node or the cluster
 	needs    string // a kind of link that not every kernel has
 
+	// forwardsTo is an address that the namespace $inner reaches through the pod, once the scripts have run.
+	forwardsTo string
+	tunnelEnd  bool     // $inner is the other end of the pod's tunnel, and leads to the Internet
+	has        []string // regular expressions for facts that show, with Multus and Weft, that the scripts work
+
 	// neighbour is the pod's address and the node's link on which that address is cached with previousMAC.
 	neighbour string
 
 	unsupported error
 }
+
+// neighbourPod is the workload that serves as the other pod on the same node.
+const neighbourPod = "web-server"
+
+// inner returns the path of the namespace $inner.
+func (w workload) inner() string { return "/run/netns/" + w.name }
+
+// host returns a script for the node that puts $inner on one of the node's links, with a default route.
+func host(link, address, gateway string) string {
+	return `ip netns add $inner; ip link add eth0 link ` + link + ` netns $inner type macvlan mode bridge
+		ip -n $inner link set lo up; ip -n $inner link set eth0 up; ip -n $inner address add ` + address + ` dev eth0
+		ip -n $inner route add default via ` + gateway + "\n"
+}
+
+// Scripts for the node that start real VPN programs. The tunnels of OpenVPN are not encrypted.
+const (
+	asInternet = "ip -n $inner address add 203.0.113.1 dev lo; ip -n $inner address add 2001:db8:ff::1 dev lo\n"
+	// openvpn NETNS OPTION… returns when the tunnel's link has its address.
+	openVPN = `openvpn() {
+			ns=$1; shift; mkfifo /run/$inner-up
+			nsenter --net=$ns openvpn --dev tun0 --cipher none --auth none --ping 1 --daemon --log /run/$inner-${ns##*/}.log \
+				--script-security 2 --up "/bin/sh -c 'echo >/run/$inner-up'" "$@"
+			timeout 60 cat /run/$inner-up; rm /run/$inner-up
+		}
+		`
+	wireGuard = `own=$(wg genkey) peer=$(wg genkey)
+		echo "[Interface]
+			PrivateKey = $peer
+			Address = 10.66.0.1/24, fd66::1/64
+			ListenPort = 51820
+			[Peer]
+			PublicKey = $(echo $own | wg pubkey)
+			AllowedIPs = 10.66.0.2, fd66::2" >/run/wg-server.conf
+		echo "[Interface]
+			PrivateKey = $own
+			Address = 10.66.0.2/32, fd66::2/128
+			[Peer]
+			PublicKey = $(echo $peer | wg pubkey)
+			Endpoint = 192.0.2.21:51820
+			AllowedIPs = 0.0.0.0/0, ::/0" >/run/wg0.conf
+		# The program that wg-quick falls back to would keep a pipe open.
+		up() { nsenter --net=$1 wg-quick up /run/$2.conf >/run/$2.log 2>&1 || { cat /run/$2.log >&2; exit 1; }; }
+		up /run/netns/$inner wg-server; up $pod wg0`
+)
 
 // Parts of scripts. A tun link without a program stands in for a VPN's link.
 const (
@@ -39,13 +88,14 @@ func bridge(ports string) string {
 	return "ip link add br0 up address " + chosenMACs + "02:01 type bridge; for port in " + ports + "; do ip link set $port up master br0; done"
 }
 
+const (
+	viaVPN     = `[{"name":"vpn","default-route":["198.51.100.1"]}]`
+	viaVPNDual = `[{"name":"vpn","default-route":["198.51.100.1","2001:db8:1::1"]}]`
+)
+
 func workloads() []workload {
-	const (
-		viaVPN     = `[{"name":"vpn","default-route":["198.51.100.1"]}]`
-		viaVPNDual = `[{"name":"vpn","default-route":["198.51.100.1","2001:db8:1::1"]}]`
-	)
 	return []workload{
-		{name: "web-server"},
+		{name: neighbourPod},
 
 		// VPN clients and servers
 		{name: "torrent-behind-vpn-router", networks: viaVPN, captures: true},
@@ -63,15 +113,45 @@ func workloads() []workload {
 		{name: "kill-switch-by-route", networks: "lan-dual", captures: true, script: noRoutes},
 		{name: "kill-switch-by-firewall", networks: viaVPN, captures: true, script: tunnel + halves + `nft flush ruleset
 			nft 'table inet vpn { chain out { type filter hook output priority 0; policy drop; oifname { lo, tun0 } accept; udp dport 1194 accept; }; }'`},
-		{name: "client-of-gateway-pod", networks: "lan", captures: true, script: "ip route replace default via 10.244.1.250"},
+		{name: "client-of-gateway-pod", networks: "lan", captures: true, script: "ip route replace default via 10.244.1.250 dev eth0 onlink"},
 		{name: "vxlan-to-gateway-pod", networks: "iot", script: `ip link add vxlan0 up type vxlan id 42 dev eth0 remote 10.244.1.250 dstport 4789
 			ip address add 172.16.0.20/24 dev vxlan0; ip route replace default via 172.16.0.1`},
 		{name: "vpn-server", networks: "lan", captures: true, script: tunnel + masquerade("net1") + "ip address add 10.9.0.1/24 dev tun0"},
+		{
+			name: "real-openvpn-client", networks: "lan", captures: true, tunnelEnd: true,
+			onNode: host("lan", "192.0.2.20/24", "192.0.2.1") + asInternet + openVPN + `openvpn /run/netns/$inner --ifconfig 10.8.0.1 10.8.0.2
+				ip -n $inner route add 10.244.0.0/16 dev tun0
+				openvpn $pod --remote 192.0.2.20 --ifconfig 10.8.0.2 10.8.0.1 --redirect-gateway local def1`,
+			has: []string{`connection: to the Internet IPv4 tcp works by \[tun0\]`, `connection: bound to the Internet IPv4 udp works by \[tun0\]`},
+		},
+		{
+			name: "real-wireguard-client", networks: "lan-dual", captures: true, tunnelEnd: true,
+			onNode: host("lan", "192.0.2.21/24", "192.0.2.1") + asInternet + wireGuard,
+			has:    []string{`connection: to the Internet IPv4 tcp works by \[wg0\]`, `connection: to the Internet IPv6 udp works by \[wg0\]`},
+		},
+		{
+			name: "real-openvpn-server", networks: "lan", captures: true, script: masquerade("net1"), forwardsTo: "192.0.2.1",
+			onNode: openVPN + `ip netns add $inner; ip link add roaming up type veth peer name eth0 netns $inner
+				ip address add 198.18.0.1/24 dev roaming; ip -n $inner address add 198.18.0.2/24 dev eth0; ip -n $inner link set eth0 up
+				ip -n $inner route add 10.244.1.0/24 via 198.18.0.1
+				openvpn $pod --ifconfig 10.9.0.1 10.9.0.2
+				server=$(nsenter --net=$pod ip -br -4 address show eth0 | grep -o '10[0-9.]*/' | tr -d /)
+				openvpn /run/netns/$inner --remote $server --ifconfig 10.9.0.2 10.9.0.1 --route 192.0.2.1`,
+			has: []string{`connection: through the pod IPv4 tcp works by \[net1 tun0\]`},
+		},
 
 		// Routers and proxies
 		{
 			name: "router-with-gateway-address", networks: `[{"name":"fixed","ips":["172.18.0.1/24"],"interface":"inside"},{"name":"vpn","interface":"outside"}]`,
 			script: masquerade("outside") + "ip route replace default via 198.51.100.1",
+			onNode: host("data", "172.18.0.2/24", "172.18.0.1"), forwardsTo: internet()[0],
+			has: []string{`connection: through the pod IPv4 tcp works by \[inside outside\]`},
+		},
+		{ // the answers do not pass through the pod
+			name: "router-without-nat", networks: `[{"name":"fixed","ips":["172.18.1.2/24"]},{"name":"lan"}]`, captures: true,
+			script: forward + "ip route replace default via 192.0.2.1",
+			onNode: host("data", "172.18.1.3/24", "172.18.1.2"), forwardsTo: internet()[0],
+			has: []string{`connection: through the pod IPv4 tcp works by \[net2\]`, `sysctl: .*/nf_conntrack_count:0`},
 		},
 		{name: "bgp-speaker", networks: "n4,n6", script: forward + `ip address add 203.0.113.53/32 dev lo
 			ip route add 198.18.0.0/15 proto bgp nexthop via 172.25.4.1 nexthop via 172.25.6.1; ip route add blackhole 198.19.0.0/16`},
@@ -82,10 +162,13 @@ func workloads() []workload {
 		{name: "mesh-sidecar", networks: "lan", captures: true, script: `ip rule add pref 32764 fwmark 1337 table 133; ip route add local default dev lo table 133
 			nft 'table ip mesh { chain in { type filter hook prerouting priority mangle; tcp dport 8080 tproxy to :15006 meta mark set 1337; }; }'`},
 		{name: "corporate-proxy", networks: "corporate", captures: true},
-		{name: "small-path-mtu", networks: "lan", captures: true, script: "ip route replace default via 10.244.1.1 mtu 1300"},
+		{name: "small-path-mtu", networks: "lan", captures: true, script: "ip route replace default via $gateway mtu 1300"},
 
 		// Nested networks and VMs
-		{name: "docker-in-docker", networks: "lan", captures: true, script: nested + masquerade("eth0")},
+		{
+			name: "docker-in-docker", networks: "lan", captures: true, script: nested + masquerade("eth0"), forwardsTo: internet()[0],
+			has: []string{`connection: through the pod IPv4 udp works by \[docker0 eth0 veth0\]`},
+		},
 		{name: "link-in-inner-namespace", networks: "private", script: "ip netns add $inner; ip link set net1 netns $inner"},
 		{
 			name: "vm-on-bridge", networks: `[{"name":"wired","interface":"pod16477688c0e","mac":"` + chosenMACs + `00:01"}]`,
@@ -118,7 +201,11 @@ func workloads() []workload {
 		{name: "ipv6-only-storage", networks: "default/v6"},
 
 		// Home LAN
-		{name: "multus-quick-start", networks: "lan-default", captures: true},
+		{ // the kernel alternates between two default routes once the first one's gateway is stale
+			name: "multus-quick-start", networks: "lan-default", captures: true,
+			script: `echo 3600000 >/proc/sys/net/ipv4/neigh/net1/base_reachable_time_ms
+				ip neighbour flush dev net1; ip neighbour replace 192.0.2.1 dev net1 use`,
+		},
 		{name: "home-automation", networks: "lan-dual,iot", captures: true},
 		{name: "dns-filter", networks: `[{"name":"lan-fixed","ips":["192.0.2.53/24","2001:db8::53/64"],"mac":"` + chosenMACs + `00:53"}]`, captures: true},
 		{name: "media-server-with-sbr", networks: "lan-sbr"},
@@ -129,6 +216,6 @@ func workloads() []workload {
 
 		// Faults of the node come last.
 		{name: "master-deleted", networks: "doomed", onNode: "ip link delete doomed", awaits: "InterfaceLost"},
-		{name: "cable-pulled", networks: "flaky", onNode: "ip link set flaky-switch down", awaits: "HostLinkDown"},
+		{name: "cable-pulled", networks: "flaky", onNode: "ip -n wire link set to-flaky down", awaits: "HostLinkDown"},
 	}
 }
