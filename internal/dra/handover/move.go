@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 
 	"github.com/weftnet/weft/internal/dra/device"
@@ -216,18 +217,48 @@ func (h *Handover) configure(ctx context.Context, ns kernel.Namespace, link kern
 		h.silence(ctx, ns, link.Name, row)
 		row.Probe = false
 	}
-	settings, ok := device.LinkConfig(row.Config)
-	if !ok && len(row.Addrs) == 0 {
+	settings, ok := linkSettings(row)
+	if !ok {
 		return nil
 	}
 	if err := h.probe(ctx, ns, link, row); err != nil {
 		return err
 	}
-	// The claim's own routes come last, so that they replace the network's.
-	settings.Addrs, settings.Routes = slices.Concat(settings.Addrs, row.Addrs), slices.Concat(row.Routes, settings.Routes)
+	settings.OwnTable = len(settings.Addrs) > 0 && h.sharesDestination(row, settings.Destinations())
 	err := h.cfg.Kernel.Configure(ns, link.Index, settings)
+	if errors.Is(err, kernel.ErrNoRules) {
+		h.cfg.Log.WarnContext(ctx, "packets from a claimed interface's address can leave by another one; "+
+			"the kernel needs CONFIG_IP_MULTIPLE_TABLES and CONFIG_IPV6_MULTIPLE_TABLES", "claim", row.Claim.String(), "interface", link.Name)
+		err = nil
+	}
 	if err == nil && len(settings.Addrs) > 0 && !migrating {
 		h.announce(ns, link.Name)
 	}
 	return err
+}
+
+// linkSettings combines a claim's parameters with its leases. It returns false if there are neither.
+func linkSettings(row device.Allocation) (kernel.LinkConfig, bool) {
+	settings, ok := device.LinkConfig(row.Config)
+	settings.Addrs = slices.Concat(settings.Addrs, row.Addrs)
+	// The claim's own routes come last, so that they replace the network's.
+	settings.Routes = slices.Concat(row.Routes, settings.Routes)
+	return settings, ok || len(row.Addrs) > 0
+}
+
+// sharesDestination reports whether another claimed device of the pod reaches one of row's destinations, as
+// the rails of a GPU node do. The main table alone would send the packets of both through one of them.
+func (h *Handover) sharesDestination(row device.Allocation, destinations []netip.Prefix) bool {
+	for _, other := range h.cfg.Store.OfPod(row.PodUID) {
+		if other.Key() == row.Key() {
+			continue
+		}
+		settings, _ := linkSettings(other)
+		for _, destination := range settings.Destinations() {
+			if slices.Contains(destinations, destination) {
+				return true
+			}
+		}
+	}
+	return false
 }

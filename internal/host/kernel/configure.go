@@ -24,7 +24,12 @@ type LinkConfig struct {
 	MTU     int
 	Sysctls []Sysctl
 	Addrs   []netip.Prefix
-	Routes  []StaticRoute
+	// Routes join those of other links to the same destination, but a default route replaces them.
+	// Among Routes, the last one to a destination wins.
+	Routes []StaticRoute
+	// OwnTable makes packets from the link's addresses, and of sockets that are bound to it, prefer its
+	// subnets and routes to those of other links.
+	OwnTable bool
 }
 
 // Sysctl is the setting net.<family>.conf.<link>.<name>.
@@ -43,7 +48,8 @@ type StaticRoute struct {
 	AdvMSS      int          `json:"advmss,omitempty"`
 }
 
-// Configure applies settings to a link and brings it up. It is idempotent.
+// Configure applies settings to a link and brings it up. It is idempotent. With ErrNoRules, it has
+// applied everything but OwnTable.
 func (h *Host) Configure(ns Namespace, index int, c LinkConfig) error {
 	return change(ns, index, func(n *Netns, l netlink.Link) error {
 		if err := n.configureLink(l, c); err != nil {
@@ -54,10 +60,11 @@ func (h *Host) Configure(ns Namespace, index int, c LinkConfig) error {
 				return err
 			}
 		}
-		for _, r := range c.Routes {
-			if err := n.handle.RouteReplace(r.through(index, c.Addrs)); err != nil {
-				return fmt.Errorf("add route to %s: %w", r.Destination, err)
-			}
+		if err := n.addRoutes(index, c); err != nil {
+			return err
+		}
+		if c.OwnTable {
+			return n.addOwnTable(l.Attrs(), c)
 		}
 		return nil
 	})
@@ -85,20 +92,6 @@ func (n *Netns) configureLink(l netlink.Link, c LinkConfig) error {
 		}
 	}
 	return n.setUp(l, true)
-}
-
-func (r StaticRoute) through(index int, subnets []netip.Prefix) *netlink.Route {
-	to := r.Destination.Masked().Addr()
-	route := &netlink.Route{
-		LinkIndex: index, Gw: r.Gateway.AsSlice(), Priority: r.Priority, Table: r.Table, MTU: r.MTU, AdvMSS: r.AdvMSS,
-		Dst: &net.IPNet{IP: to.AsSlice(), Mask: net.CIDRMask(r.Destination.Bits(), to.BitLen())},
-	}
-	if !r.Gateway.IsValid() || r.Gateway.IsUnspecified() {
-		route.Gw, route.Scope = nil, netlink.SCOPE_LINK
-	} else if !slices.ContainsFunc(subnets, func(p netip.Prefix) bool { return p.Contains(r.Gateway) }) {
-		route.Flags = unix.RTNH_F_ONLINK
-	}
-	return route
 }
 
 // CheckSysctl returns an error unless the kernel has the per-interface sysctl and it is writable.

@@ -5,6 +5,7 @@ package kernel_test
 
 import (
 	"encoding/binary"
+	"fmt"
 	"maps"
 	"net"
 	"net/netip"
@@ -172,5 +173,43 @@ func TestSharedIOMMUGroup(t *testing.T) {
 		if err := tree(t, files).CheckVFIO(kernel.Function{Addr: "0000:03:00.2", IOMMUGroup: "17"}); (err == nil) != viable {
 			t.Errorf("group with %s: %v", other, err)
 		}
+	}
+}
+
+func TestLastRouteOfALinkToADestinationWins(t *testing.T) {
+	n, m := pod(t), tree(t, nil)
+	ns := kernel.Namespace{Path: n.Path()}
+	link, err := m.Link(ns, "net1")
+	must(t, err)
+	via := func(destination, gateway string) kernel.StaticRoute {
+		return kernel.StaticRoute{Destination: netip.MustParsePrefix(destination), Gateway: netip.MustParseAddr(gateway)}
+	}
+	config := kernel.LinkConfig{
+		Addrs: []netip.Prefix{netip.MustParsePrefix("192.0.2.10/24"), netip.MustParsePrefix("2001:db8::10/64")}, OwnTable: true,
+		Routes: []kernel.StaticRoute{
+			via("10.7.0.0/16", "192.0.2.77"), via("fd07::/64", "2001:db8::77"), via("10.7.0.0/16", "192.0.2.1"), via("fd07::/64", "2001:db8::1"),
+		},
+	}
+	for range 2 {
+		must(t, m.Configure(ns, link.Index, config))
+	}
+	got := ip(t, n, "route show table all")
+	if strings.Count(got, "10.7.0.0/16 via 192.0.2.1 ") != 2 || strings.Count(got, "fd07::/64 via 2001:db8::1 ") != 2 || strings.Contains(got, "77 ") {
+		t.Errorf("want only the later routes, in the main table and the link's own, got:\n%s", got)
+	}
+}
+
+// A VF that returns to its pod after a reset has another index.
+func TestOwnTableFollowsARecreatedLink(t *testing.T) {
+	n, m := pod(t), tree(t, nil)
+	ns := kernel.Namespace{Path: n.Path()}
+	for _, index := range []int{70, 71} {
+		ip(t, n, fmt.Sprintf("link add rail index %d type bridge", index))
+		must(t, m.Configure(ns, index, kernel.LinkConfig{Addrs: []netip.Prefix{netip.MustParsePrefix("192.0.2.10/24")}, OwnTable: true}))
+		got := ip(t, n, "rule")
+		if strings.Count(got, "32764:") != 2 || strings.Count(got, fmt.Sprint("lookup 10000000", index)) != 2 {
+			t.Errorf("want two rules, both for the table of link %d, got:\n%s", index, got)
+		}
+		ip(t, n, "link delete rail")
 	}
 }
