@@ -34,6 +34,10 @@ type Attributes map[resourceapi.QualifiedName]resourceapi.DeviceAttribute
 // AttributeDeviceID is the NPWG attribute for the PCI address that a NAD's plugin receives as deviceID.
 const AttributeDeviceID resourceapi.QualifiedName = "k8s.cni.cncf.io/deviceID"
 
+// AttributeRDMA says whether a device has an RDMA device. Package publish sets it to false where a device
+// omits it, because a selector that reads a missing attribute stops the pod's scheduling on every node.
+const AttributeRDMA resourceapi.QualifiedName = "rdma"
+
 // AttributePortState is the state of an RDMA device's port.
 const AttributePortState resourceapi.QualifiedName = "portState"
 

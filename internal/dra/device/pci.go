@@ -27,7 +27,7 @@ func TopologyOf(f kernel.Function) Topology {
 // AddTo adds the attributes that are known.
 func (t Topology) AddTo(all Attributes) {
 	if t.RDMA {
-		all["rdma"] = resourceapi.DeviceAttribute{BoolValue: new(true)}
+		all[AttributeRDMA] = resourceapi.DeviceAttribute{BoolValue: new(true)}
 	}
 	if t.PCIeRoot != "" && len(t.PCIeRoot) <= resourceapi.DeviceAttributeMaxValueLength {
 		all[deviceattribute.StandardDeviceAttributePCIeRoot] = resourceapi.DeviceAttribute{StringValue: &t.PCIeRoot}

@@ -146,6 +146,7 @@ func (p *poolBuilder) devices(assigned []device.Device) []resourceapi.Device {
 		}
 		of, manager := d.Attributes(), string(d.Manager())
 		own[AttributeManager] = resourceapi.DeviceAttribute{StringValue: &manager}
+		own[device.AttributeRDMA] = resourceapi.DeviceAttribute{BoolValue: cmp.Or(of[device.AttributeRDMA].BoolValue, new(false))}
 		if before, ok := p.before[name]; ok && isMerged(before, of, own) {
 			offered = append(offered, resourceapi.Device{Name: name, Attributes: before, AllowMultipleAllocations: multiple})
 			continue
@@ -241,7 +242,7 @@ func poolAttributes(driver, name string) (own device.Attributes, reason string) 
 	return own, ""
 }
 
-// merged combines device and pool attributes. Devices cannot set reserved names.
+// merged combines device and pool attributes. The reserved names come from own.
 func merged(of, own device.Attributes) device.Attributes {
 	all := make(device.Attributes, len(of)+len(own))
 	for name, a := range of {
@@ -274,7 +275,7 @@ func isMerged(all, of, own device.Attributes) bool {
 }
 
 func reserved(name resourceapi.QualifiedName) bool {
-	return name == AttributePool || name == AttributeManager || name == AttributeResourceName
+	return name == AttributePool || name == AttributeManager || name == AttributeResourceName || name == device.AttributeRDMA
 }
 
 // split divides devices into slices within the API limit. It returns at least one slice.

@@ -80,7 +80,7 @@ func TestAttributes(t *testing.T) {
 			Attributes: device.Attributes{
 				"driver": text("mlx5_core"), "vendor": text("0x15b3"), "deviceID": text("0x101e"), "pfName": text("ens1f0"),
 				"resource.kubernetes.io/pciBusID": text("0000:03:00.2"), "kernelIfName": text(""),
-				"pool": text("sriov-pool"), "deviceManager": text("sr-iov"),
+				"pool": text("sriov-pool"), "deviceManager": text("sr-iov"), "rdma": {BoolValue: new(false)},
 				"k8s.cni.cncf.io/resourceName": text("networkdriver.cilium.io/sriov-pool"),
 			},
 		}}}}},
@@ -101,7 +101,7 @@ func TestNoFalseResourceName(t *testing.T) {
 	d := vf("v", device.Attributes{AttributeResourceName: text("its own")})
 	name := strings.Repeat("p", 62)
 	got, _ := Build(Config{Driver: driver, Node: "n1", Pools: everything(name)}, []device.Device{d}, nil)
-	want := map[resourceapi.QualifiedName]resourceapi.DeviceAttribute{"pool": text(name), "deviceManager": text("sr-iov")}
+	want := map[resourceapi.QualifiedName]resourceapi.DeviceAttribute{"pool": text(name), "deviceManager": text("sr-iov"), "rdma": {BoolValue: new(false)}}
 	if d := cmp.Diff(want, got.Pools["n1/"+name].Slices[0].Devices[0].Attributes); d != "" {
 		t.Errorf("attributes (-want +got):\n%s", d)
 	}
@@ -241,10 +241,10 @@ func TestInvalidDevices(t *testing.T) {
 		{"0000:03:00.2", nil, "invalid name: a lowercase RFC 1123 label must consist"},
 		{"Dummy0", nil, "invalid name: a lowercase RFC 1123 label must consist"},
 		{"", nil, "invalid name: a lowercase RFC 1123 label must consist"},
-		{"full", many(29), ""},
-		{"over-full", many(30), "has 33 attributes, the limit is 32"},
-		{"values", device.Attributes{"a": {IntValues: make([]int64, 45)}}, ""},
-		{"over-values", device.Attributes{"a": {IntValues: make([]int64, 46)}}, "has 49 attribute values, the limit is 48"},
+		{"full", many(28), ""},
+		{"over-full", many(29), "has 33 attributes, the limit is 32"},
+		{"values", device.Attributes{"a": {IntValues: make([]int64, 44)}}, ""},
+		{"over-values", device.Attributes{"a": {IntValues: make([]int64, 45)}}, "has 49 attribute values, the limit is 48"},
 		{"text", device.Attributes{"a": text(strings.Repeat("ä", 32))}, ""},
 		{"over-text", device.Attributes{"a": text(strings.Repeat("ä", 32) + "x")}, `attribute "a": value "` + strings.Repeat("ä", 32) + `x" is 65 bytes, the limit is 64`},
 		{"broken-text", device.Attributes{"a": text("\xff")}, `attribute "a": value "\xff" is not valid UTF-8`},
