@@ -47,3 +47,17 @@ func TestRDMADevices(t *testing.T) {
 		t.Errorf("without RDMA: got %v and %v, want nothing", got, err)
 	}
 }
+
+func TestRDMAFunctionOfAnotherClassHasTopology(t *testing.T) {
+	const addr = "0000:03:00.0"
+	for _, class := range []string{"0x0c0600", "0x00ff00"} {
+		files := nicFiles()
+		files[root+addr+"/class"] = class + "\n"
+		files[root+addr+"/infiniband/erdma_0/x"] = ""
+		f, err := tree(t, files).Function(addr)
+		must(t, err)
+		if f.RDMA != "erdma_0" || f.PCIeRoot != "pci0000:00" || f.NUMANode != 1 || f.Driver != "mlx5_core" {
+			t.Errorf("class %s: got %+v, want its RDMA device, topology and driver", class, f)
+		}
+	}
+}

@@ -115,8 +115,10 @@ func (o *opener) function(addr PCIAddr, vfs func(pf PCIAddr) (vfList, error)) (F
 			return f, err
 		}
 	}
-	if f.Class>>16 != networkClass {
-		return f, nil // only network functions need details
+	// eRDMA and InfiniBand controllers of class 0c06 are not network functions, but need details too.
+	f.RDMA = cmp.Or(r.entries("infiniband")...)
+	if f.Class>>16 != networkClass && f.RDMA == "" {
+		return f, nil
 	}
 	if !fromUevent {
 		f.Vendor, f.Device = r.text("vendor"), r.text("device")
@@ -141,7 +143,7 @@ func (o *opener) function(addr PCIAddr, vfs func(pf PCIAddr) (vfList, error)) (F
 			f.VFID = id
 		}
 	}
-	f.Netdevs, f.RDMA = r.netdevs(), cmp.Or(r.entries("infiniband")...)
+	f.Netdevs = r.netdevs()
 	f.NoIOMMU = r.noIOMMU(f)
 	if err := errors.Join(r.errs...); err != nil {
 		// If the function was removed during the read, report only that.

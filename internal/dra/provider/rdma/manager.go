@@ -88,7 +88,7 @@ func (m *Manager) scan(spec v2alpha1.RDMAConfig) (result provider.Result) {
 func (m *Manager) list() (all []Device, _ error) {
 	found, err := m.kernel.RDMADevices()
 	exclusive := len(found) > 0 && m.kernel.RDMAExclusive()
-	for _, info := range found {
+	for _, info := range onePerFunction(found) {
 		d := m.describe(info)
 		switch {
 		case exclusive:
@@ -99,6 +99,21 @@ func (m *Manager) list() (all []Device, _ error) {
 		all = append(all, d)
 	}
 	return all, err
+}
+
+// onePerFunction keeps the first device of each PCI function, preferring one that pods can open. ConnectX-8
+// adds a second one for the subnet manager, which has no uverbs node and would get the same name.
+func onePerFunction(found []kernel.RDMAInfo) (kept []kernel.RDMAInfo) {
+	for _, info := range found {
+		i := slices.IndexFunc(kept, func(other kernel.RDMAInfo) bool { return !other.Software && other.PCI == info.PCI })
+		switch {
+		case info.Software || i < 0:
+			kept = append(kept, info)
+		case kept[i].Verbs == "" && info.Verbs != "":
+			kept[i] = info
+		}
+	}
+	return kept
 }
 
 func (m *Manager) describe(info kernel.RDMAInfo) Device {
