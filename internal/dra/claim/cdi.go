@@ -47,7 +47,7 @@ func (c *Claims) kubeletDevices(claim *resourceapi.ResourceClaim, driver string,
 		}
 		out := kubeletplugin.Device{Requests: []string{r.Request}, PoolName: r.Pool, DeviceName: r.Device, ShareID: r.ShareID}
 		// adminAccess results are not in the record and get nothing.
-		if i := slices.IndexFunc(l.body.Devices, func(d record.Device) bool { return d.Request == r.Request && d.Name == r.Device }); i >= 0 {
+		if i := indexOfResult(l.body.Devices, r); i >= 0 {
 			d := l.body.Devices[i]
 			row, _ := c.row(claim.UID, d)
 			out.Metadata = c.metadata(row, l.prepared[i])
@@ -72,6 +72,19 @@ func (c *Claims) kubeletDevices(claim *resourceapi.ResourceClaim, driver string,
 		}
 	}
 	return devices, nil
+}
+
+// indexOfResult returns the position of an allocation result among a record's devices, or -1. The share
+// matters: a record of 0.4.0 can have one device several times in a request, and runtimes reject a CDI
+// spec that repeats a name.
+func indexOfResult(devices []record.Device, r resourceapi.DeviceRequestAllocationResult) int {
+	var share string
+	if r.ShareID != nil {
+		share = string(*r.ShareID)
+	}
+	return slices.IndexFunc(devices, func(d record.Device) bool {
+		return d.Request == r.Request && d.Name == r.Device && d.ShareID == share
+	})
 }
 
 // environment returns each device's variables, which list the PCI addresses of its pool and
@@ -113,7 +126,7 @@ func envName(prefix, name string) string {
 	return strings.ToUpper(strings.NewReplacer(".", "_", "-", "_").Replace("PCIDEVICE_" + prefix + "_" + name))
 }
 
-func (c *Claims) deviceNodes(row device.Allocation) (nodes []*cdi.DeviceNode) {
+func (c *Claims) nodePaths(row device.Allocation) []string {
 	m := c.cfg.Managers[row.Manager]
 	if m == nil {
 		return nil
@@ -122,7 +135,11 @@ func (c *Claims) deviceNodes(row device.Allocation) (nodes []*cdi.DeviceNode) {
 	if row.Config.VhostNet {
 		paths = append(paths, "/dev/vhost-net", "/dev/net/tun")
 	}
-	for _, path := range paths {
+	return paths
+}
+
+func (c *Claims) deviceNodes(row device.Allocation) (nodes []*cdi.DeviceNode) {
+	for _, path := range c.nodePaths(row) {
 		nodes = append(nodes, &cdi.DeviceNode{Path: path, Permissions: "rw"})
 	}
 	return nodes

@@ -4,9 +4,12 @@
 package claim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -40,6 +43,9 @@ type deviceHealth struct {
 	repaired string
 	// noCarrier is when a check first saw the pod's link without carrier, and no other fault.
 	noCarrier time.Time
+	// nodes are the device nodes at the last check without a fault. renumbered is set if this check changed them.
+	nodes      []string
+	renumbered bool
 }
 
 func (h *health) load() (map[device.Key]deviceHealth, <-chan struct{}) {
@@ -100,8 +106,17 @@ func (c *Claims) checkDevices(ctx context.Context) error {
 		if c.reservations.notReadyError(row.ClaimUID) != nil {
 			continue
 		}
-		state := c.checkDevice(ctx, row, links[row.Key()], before[row.Key()])
-		if now[row.Key()] = state; state.fault != c.health.fault(row.ClaimUID, row.Key()) || state.repaired != "" || links[row.Key()].Returned {
+		last := before[row.Key()]
+		if last.row.ClaimUID != row.ClaimUID {
+			last = deviceHealth{}
+		}
+		link, inPod := links[row.Key()]
+		state := c.checkDevice(ctx, row, link, last)
+		if inPod || row.Manager == device.RDMA { // a hand-over renumbers nodes too, but no container runs then
+			state.followNodes(last.nodes, c.nodePaths(row))
+		}
+		now[row.Key()] = state
+		if state.fault != last.fault || state.repaired != "" || state.renumbered || link.Returned {
 			changes = append(changes, state)
 		}
 	}
@@ -130,14 +145,22 @@ func (c *Claims) checkDevice(ctx context.Context, row device.Allocation, link de
 	case link.Err != nil:
 		state.fault = "its interface is missing from the pod: " + truncate(link.Err).Error()
 	case link.NoCarrier && row.Config.LinkState != "disable":
-		if state.noCarrier = last.noCarrier; state.noCarrier.IsZero() || last.row.ClaimUID != row.ClaimUID {
-			state.noCarrier = time.Now()
-		}
+		state.noCarrier = cmp.Or(last.noCarrier, time.Now())
 		if time.Since(state.noCarrier) >= carrierGrace {
 			state.fault = "its interface has no carrier; check its cable and switch port"
 		}
 	}
 	return state
+}
+
+// followNodes notes whether a working device has other nodes than before, as after a driver reload.
+func (d *deviceHealth) followNodes(before, now []string) {
+	if d.fault != "" {
+		d.nodes = before
+		return
+	}
+	d.nodes = now
+	d.renumbered = len(before) > 0 && !slices.Equal(before, now)
 }
 
 func (c *Claims) managerFault(row device.Allocation) error {
@@ -148,16 +171,25 @@ func (c *Claims) managerFault(row device.Allocation) error {
 	return nil
 }
 
+// event describes a change of health. text continues a sentence about the device.
+func (d *deviceHealth) event() (typ, reason, text string) {
+	switch {
+	case d.fault != "":
+		return corev1.EventTypeWarning, "DeviceUnhealthy", "cannot carry traffic: " + d.fault
+	case d.renumbered:
+		return corev1.EventTypeWarning, "DeviceRecovered", "now has the device nodes " + strings.Join(d.nodes, ", ") +
+			", but a running container keeps the old ones; restart the containers that list the claim"
+	case d.repaired != "":
+		return corev1.EventTypeNormal, "DeviceRecovered", "works again after a repair: " + d.repaired
+	}
+	return corev1.EventTypeNormal, "DeviceRecovered", "works again"
+}
+
 // reportHealth updates a claim's status, and emits an event on the claim and its pods.
 func (c *Claims) reportHealth(ctx context.Context, state deviceHealth) {
 	row := state.row
-	typ, reason, message := corev1.EventTypeNormal, "DeviceRecovered", "works again"
-	if state.fault != "" {
-		typ, reason, message = corev1.EventTypeWarning, "DeviceUnhealthy", "cannot carry traffic: "+state.fault
-	} else if state.repaired != "" {
-		message += " after a repair: " + state.repaired
-	}
-	message = fmt.Sprintf("Device %s of claim %s %s", row.DeviceName, row.Claim, message)
+	typ, reason, text := state.event()
+	message := fmt.Sprintf("Device %s of claim %s %s", row.DeviceName, row.Claim, text)
 	c.cfg.Log.InfoContext(ctx, "the health of a prepared device changed", "claim", row.Claim.String(), "device", row.DeviceName, "reason", reason, "error", state.fault)
 	c.writeLater(row.Claim, row.ClaimUID, 0)
 	c.remote.add("health "+row.DeviceName+row.ShareID, 0, func(ctx context.Context) error {

@@ -238,11 +238,15 @@ func applies(requests []string, request string) bool {
 	return len(requests) == 0 || slices.Contains(requests, request) || slices.Contains(requests, main)
 }
 
-// checkDuplicate rejects a device or podIfName that occurs twice in one claim.
+// checkDuplicate rejects a device or podIfName that occurs twice in one claim. Only different requests may
+// each have a share of one device, because they can be for different containers.
 func checkDuplicate(devices []record.Device, d record.Device, claim types.NamespacedName) error {
 	for _, other := range devices {
 		problem := &Error{Claim: claim, Request: d.Request, Device: d.Name}
 		switch {
+		case other.Name == d.Name && other.Request == d.Request:
+			problem.Reason = "allocated to this request more than once, because pool " + d.Pool + " is shared; " +
+				"replace count with allocationMode: All, or with one request per device that selects it, and recreate the claim"
 		case other.Name == d.Name && other.ShareID == d.ShareID:
 			problem.Reason = "also allocated to request " + other.Request + " of the same claim"
 		case d.Config.PodIfName != "" && other.Config.PodIfName == d.Config.PodIfName:

@@ -4,6 +4,7 @@
 package claim
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -164,4 +165,102 @@ func TestRDMAHealthAndNodesFollowTheDevice(t *testing.T) {
 		renumbered.Name, renumbered.Verbs = "mlx5_4", "uverbs4"
 		change("True", "uverbs4", other, renumbered)
 	})
+}
+
+// sharesOf allocates one share of the adapter to each of the requests.
+func (tn *testNode) sharesOf(requests ...string) *resourceapi.ResourceClaim {
+	c := newClaim("c1", "p1", nil, 0)
+	devices := &c.Status.Allocation.Devices
+	result := devices.Results[0]
+	devices.Results = nil
+	for i, request := range requests {
+		result.Request = request
+		result.Device = hcaName
+		result.ShareID = new(types.UID(fmt.Sprint("share-", i)))
+		devices.Results = append(devices.Results, result)
+	}
+	tn.api.add(c)
+	return c
+}
+
+func TestRequestNeverGetsASharedDeviceTwice(t *testing.T) {
+	w := newRDMANode(t)
+	c := w.sharesOf("rails", "rails")
+	expectText(t, w.prepare(t, c)[c.UID].Err, "request rails: device "+hcaName+": allocated to this request more than once, "+
+		"because pool sriov-pool is shared; replace count with allocationMode: All")
+	expect(t, "allocations", 0, len(w.rows.Allocations()))
+}
+
+func TestEachShareOfAClaimHasItsOwnCDIName(t *testing.T) {
+	w := newRDMANode(t)
+	c := w.sharesOf("app", "sidecar")
+	w.mustPrepare(t, c)
+	want := []string{"uid-c1-" + hcaName + "share-0", "uid-c1-" + hcaName + "share-1"}
+	names := func() (all []string) {
+		for _, d := range w.cdiSpec(t, c).Devices {
+			all = append(all, d.Name)
+		}
+		return all
+	}
+	expect(t, "names for two requests", want, names())
+
+	// Version 0.4.0 also prepared two shares for one request.
+	rec, state, err := w.acquire(t.Context(), c.UID)
+	must(t, err)
+	must(t, rec.Close())
+	state.body.Devices[1].Request = "app"
+	c.Status.Allocation.Devices.Results[1].Request = "app"
+	_, err = w.kubeletDevices(c, driver, state)
+	must(t, err)
+	expect(t, "names for one request", want, names())
+}
+
+func TestRenumberedNodesAskForARestart(t *testing.T) {
+	const advice = "Pod p1: DeviceRecovered: Device " + hcaName + " of claim default/c1 now has the device nodes /dev/infiniband/uverbs4, " +
+		"/dev/infiniband/rdma_cm, but a running container keeps the old ones; restart the containers that list the claim"
+	renumbered := hca()
+	renumbered.Verbs = "uverbs4"
+	for name, c := range map[string]struct {
+		steps   [][]kernel.RDMAInfo
+		restart bool
+	}{
+		"after an outage":    {[][]kernel.RDMAInfo{nil, {renumbered}}, true},
+		"between two checks": {[][]kernel.RDMAInfo{{renumbered}}, true},
+		"the same number":    {[][]kernel.RDMAInfo{nil, {hca()}}, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newRDMANode(t)
+			w.mustPrepare(t, w.claimOf(1, hcaName, true))
+			go w.Run(t.Context()) //nolint:errcheck // always nil
+			for _, devices := range c.steps {
+				wait(2 * checkInterval)
+				w.kernel.SetRDMADevices(devices...)
+			}
+			wait(3 * checkInterval)
+			events := w.api.texts()
+			if strings.Contains(events, advice) != c.restart || strings.Contains(events, "works again") == c.restart {
+				t.Errorf("%s: got the events %s; want the advice to restart: %t", name, events, c.restart)
+			}
+		})
+	}
+}
+
+func TestSubnetManagerDeviceOfAFunctionIsSkipped(t *testing.T) {
+	smi := kernel.RDMAInfo{Name: "smi0", PCI: hca().PCI, LinkLayer: "InfiniBand", PortState: kernel.PortActive}
+	soft := kernel.RDMAInfo{Name: "rxe0", PCI: hca().PCI, Software: true, PortState: kernel.PortActive, Verbs: "uverbs1"}
+	for _, order := range [][]kernel.RDMAInfo{{hca(), soft, smi}, {soft, smi, hca()}} {
+		m := equippedHost(t)
+		m.SetRDMADevices(order...)
+		var got []string
+		ctx, stop := context.WithCancel(t.Context())
+		manager := (&testNode{kernel: m}).rdmaManager(slog.New(slog.DiscardHandler))
+		must(t, manager.Run(ctx, func(devices []device.Device) {
+			for _, d := range devices {
+				got = append(got, *d.Attributes()["rdmaName"].StringValue)
+			}
+			stop()
+		}))
+		slices.Sort(got)
+		expect(t, "devices", []string{"mlx5_0", "rxe0"}, got)
+	}
 }
