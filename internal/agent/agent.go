@@ -240,6 +240,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		}
 		g.startBackend(task{"ServiceCIDRs", a.cluster.WatchServiceRanges})
 		g.startFrontend(task{"hot-plug", a.applier.RunHotPlug}) // weft-cni apply calls the planner, so both stop together
+		g.startFrontend(task{"migrating VMs", func(ctx context.Context) error { return a.applier.RunWaiters(ctx, a.cfg.SocketDir) }})
 		g.startFrontend(a.planner)
 		g.startFrontend(a.publisher)
 	}

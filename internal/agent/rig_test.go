@@ -161,9 +161,15 @@ func (r *rig) command(args ...string) *exec.Cmd {
 // start starts the agent, with a few environment variables.
 func (r *rig) start(env ...string) *process {
 	r.t.Helper()
-	p := &process{cmd: r.command(), log: &logstest.Buffer{}, ended: make(chan error, 1)}
+	cmd := r.command()
+	cmd.Env = append(cmd.Env, env...)
+	return r.startCommand(cmd)
+}
+
+func (r *rig) startCommand(cmd *exec.Cmd) *process {
+	r.t.Helper()
+	p := &process{cmd: cmd, log: &logstest.Buffer{}, ended: make(chan error, 1)}
 	p.cmd.Stderr = p.log
-	p.cmd.Env = append(p.cmd.Env, env...)
 	if err := p.cmd.Start(); err != nil {
 		r.t.Fatal(err)
 	}

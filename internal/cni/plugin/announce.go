@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"sync"
 	"syscall"
@@ -68,11 +69,11 @@ func (t *transaction) startWaits() {
 }
 
 // detach leaves a wait to another process, so that it does not delay the pod. That process holds no
-// lock or stream of this one, and ends when the links are removed.
-func detach(input []byte, command, netns string, ifNames []string) error {
+// lock or stream of this one besides the inherited files, and ends when the links are removed.
+func detach(input []byte, command, netns string, ifNames []string, inherited ...*os.File) error {
 	cmd := &exec.Cmd{
 		Path: "/proc/self/exe", Args: append([]string{"weft-cni", command, netns}, ifNames...), Env: []string{},
-		SysProcAttr: &syscall.SysProcAttr{Setsid: true},
+		SysProcAttr: &syscall.SysProcAttr{Setsid: true}, ExtraFiles: inherited,
 	}
 	stdin, err := cmd.StdinPipe()
 	if err != nil {

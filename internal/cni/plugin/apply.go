@@ -94,6 +94,8 @@ func (h *handler) applyRequest(ctx context.Context, o apply.Request) (apply.Resp
 		return h.hotPlug(ctx, rec, s, o.Launcher)
 	case apply.Repair:
 		return h.repair(ctx, rec, s, o.Lost)
+	case apply.Unsilence:
+		return h.restartWaiter(s, o)
 	default:
 		return h.undoOrphan(ctx, rec, s, o)
 	}

@@ -6,13 +6,9 @@ package plugin
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"maps"
 	"slices"
-	"time"
 
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
@@ -22,13 +18,7 @@ import (
 	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/ipam"
-	"github.com/weftnet/weft/internal/wake"
 )
-
-// unsilenceCommand takes the same arguments as announceCommand, and a protocol.MigrationRequest on stdin.
-const unsilenceCommand = "unsilence"
-
-const migrationPoll = 500 * time.Millisecond
 
 // addSilently runs ADD for an interface of a migration's target pod. The silence does not stop a plugin's
 // packet socket, so the link also discards all frames from the plugin's IPAM call until that plugin ends.
@@ -111,84 +101,4 @@ func (t *transaction) yieldToTarget(a *plan.Attachment) {
 		t.log.warn(fmt.Sprintf("network %s, interface %s: this pod may interrupt the VM's connections after a migration: %v; "+
 			"the node needs Linux 5.16 with CONFIG_NF_TABLES_NETDEV and CONFIG_NETFILTER_EGRESS", a.Network, a.IfName, err))
 	}
-}
-
-// unsilenceLater starts the process that ends the silences when the VM has arrived. Without it, a silence
-// lasts until KubeVirt renames the link, or for kernel.MaxSilence.
-func (t *transaction) unsilenceLater(ifNames []string) {
-	if t.conf.AgentSocket == "" {
-		return
-	}
-	req, err := json.Marshal(protocol.MigrationRequest{Conf: t.req.stdin, Sandbox: t.req.sandbox})
-	if err == nil {
-		err = detach(req, unsilenceCommand, t.req.sandbox.Netns, ifNames)
-	}
-	if err != nil {
-		t.log.warn(fmt.Sprintf("interfaces %v: may stay silent for %v: %v", ifNames, kernel.MaxSilence, err))
-	}
-}
-
-// cmdUnsilence runs in the process that unsilenceLater starts. It ends early if all links are renamed, as
-// by KubeVirt's bridge binding, or removed.
-func cmdUnsilence(stdin io.Reader, netns string, ifNames []string) error {
-	var req protocol.MigrationRequest
-	if err := json.NewDecoder(stdin).Decode(&req); err != nil {
-		return err
-	}
-	conf, _, err := netconf.Parse(req.Conf)
-	if err != nil {
-		return err
-	}
-	waiting := linksAt(netns, ifNames)
-	ctx, cancel := context.WithTimeout(context.Background(), kernel.MaxSilence)
-	defer cancel()
-	for len(waiting) > 0 && wake.Pause(ctx, migrationPoll) {
-		now := linksAt(netns, ifNames)
-		maps.DeleteFunc(waiting, func(name string, link kernel.LinkID) bool { return now[name] != link })
-		if ifNames = slices.Collect(maps.Keys(waiting)); len(ifNames) > 0 && arrived(ctx, conf.AgentSocket, req) {
-			return inNetns(netns, func(ns *kernel.Netns) error { return takeOver(ns, ifNames, req.Sandbox.IfName, conf.AnnounceAddresses) })
-		}
-	}
-	return ctx.Err()
-}
-
-// linksAt identifies those of the links that exist.
-func linksAt(netns string, ifNames []string) map[string]kernel.LinkID {
-	links := map[string]kernel.LinkID{}
-	_ = inNetns(netns, func(ns *kernel.Netns) error { // without a namespace there is no link
-		for _, name := range ifNames {
-			if link, err := ns.Identify(name); err == nil {
-				links[name] = link
-			}
-		}
-		return nil
-	})
-	return links
-}
-
-// takeOver lets the pod in which the VM has arrived use the interfaces.
-func takeOver(ns *kernel.Netns, ifNames []string, primary string, announce bool) (err error) {
-	for _, name := range ifNames {
-		if name == primary {
-			_ = ns.Yield(name) // forgets what the source announced; ADD has reported any failure
-		}
-		err = errors.Join(err, ns.SetSilent(name, false))
-	}
-	if announce {
-		err = errors.Join(err, announceAll(ns, ifNames))
-	}
-	return err
-}
-
-// arrived reports whether the agent confirms that the VM runs in the pod.
-func arrived(ctx context.Context, socket string, req protocol.MigrationRequest) bool {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
-	client, err := protocol.Dial(ctx, socket)
-	if err != nil {
-		return false
-	}
-	defer client.Close()
-	migrating, err := client.Migrating(ctx, req)
-	return err == nil && !migrating
 }

@@ -56,20 +56,33 @@ func (h *Handover) silence(ctx context.Context, ns kernel.Namespace, name string
 	if err := h.cfg.Kernel.SetSilent(ns, name, true); err != nil {
 		h.cfg.Log.WarnContext(ctx, "cannot silence a claimed interface of a migration's target pod; it may interrupt the VM's connections", "claim", row.Claim.String(), "error", err)
 	}
-	h.unsilence(ns, name, string(row.PodUID), time.Now())
+	h.unsilence(ns, name, string(row.PodUID))
 }
 
-// unsilence waits in the background for a VM to arrive in its pod. It then ends a silence that began
-// at since, and announces the addresses.
-func (h *Handover) unsilence(ns kernel.Namespace, name, podUID string, since time.Time) {
+// resumeSilence continues the wait of an earlier agent, unless that has ended the silence.
+func (h *Handover) resumeSilence(ns kernel.Namespace, name, podUID string) {
+	if silenced, err := h.cfg.Kernel.Silenced(ns, name); silenced || err != nil {
+		h.unsilence(ns, name, podUID)
+	}
+}
+
+// unsilence waits in the background for a VM to arrive in its pod. It then ends the link's silence, and
+// announces the addresses.
+func (h *Handover) unsilence(ns kernel.Namespace, name, podUID string) {
 	h.announcing.Go(func() {
-		for time.Since(since) < kernel.MaxSilence && wake.Pause(h.open, migrationPoll) {
-			if migrating, known := h.cfg.Migrating(podUID); known && !migrating {
-				if h.cfg.Kernel.SetSilent(ns, name, false) == nil { // otherwise the sandbox has stopped, or was never silent
-					h.announce(ns, name)
-				}
-				return
+		ctx, stop := context.WithCancel(h.open)
+		defer stop()
+		state := func() (migrating, known bool) { return h.cfg.Migrating(podUID) }
+		renew := func() {
+			if err := h.cfg.Kernel.SetSilent(ns, name, true); errors.Is(err, fs.ErrNotExist) { // the sandbox has stopped
+				stop()
 			}
+		}
+		if !kernel.AwaitArrival(ctx, migrationPoll, state, renew) {
+			return
+		}
+		if err := h.cfg.Kernel.SetSilent(ns, name, false); err == nil { // otherwise the sandbox has stopped, or was never silent
+			h.announce(ns, name)
 		}
 	})
 }

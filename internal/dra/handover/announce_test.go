@@ -17,6 +17,7 @@ import (
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/handover"
 	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
 
@@ -104,4 +105,32 @@ func TestMigrationTargetIsSilentUntilTheVMArrives(t *testing.T) {
 	r.onPeer(t, "neighbour replace 192.0.2.10 dev peer1 nud stale lladdr 02:00:00:00:00:99")
 	r.migrating.Store(false)
 	eventually.True(t, "the neighbour to learn the new MAC", func() bool { return strings.Contains(r.onPeer(t, "neighbour show 192.0.2.10"), given[0].MAC) })
+}
+
+func TestRestartedAgentRenewsAndEndsTheSilence(t *testing.T) {
+	r := newReal(t, 1)
+	r.migrating.Store(true)
+	ns := kernel.Namespace{Path: kerneltest.RemovableNetns(t)}
+	_, err := r.h.Attach(t.Context(), sandboxAt("s1", ns.Path))
+	check(t, err)
+	silenced := func() bool {
+		is, err := r.kernel.Silenced(ns, "net0")
+		check(t, err)
+		return is
+	}
+	check(t, r.h.Close())
+	// The first poll after Recover waits until the silence is gone, as if it had expired.
+	expired := make(chan struct{})
+	r.config.Migrating = func(string) (bool, bool) {
+		<-expired
+		return r.migrating.Load(), true
+	}
+	r.h, err = handover.New(r.config)
+	check(t, err)
+	err = errors.Join(r.h.Recover(t.Context()), r.kernel.SetSilent(ns, "net0", false))
+	close(expired)
+	check(t, err)
+	eventually.True(t, "the silence to be renewed", silenced)
+	r.migrating.Store(false)
+	eventually.True(t, "the silence to end", func() bool { return !silenced() })
 }

@@ -239,7 +239,7 @@ func (h *Handover) Recover(ctx context.Context) error {
 		if (finished || s.Phases == nil) && h.namespaceExists(body.Namespace) {
 			for _, l := range body.Links { // the previous agent may have been waiting for carrier
 				if body.Silent {
-					h.unsilence(body.Namespace, l.PodName, body.PodUID, s.Intents[0].Time)
+					h.resumeSilence(body.Namespace, l.PodName, body.PodUID)
 				} else if slices.ContainsFunc(s.Phases, func(p journal.Phase) bool { return time.Since(p.Time) < kernel.MaxForwardDelay }) {
 					h.announce(body.Namespace, l.PodName)
 				}

@@ -36,6 +36,7 @@ type Kernel interface {
 	Announce(ns kernel.Namespace, name string) error
 	Probe(ctx context.Context, ns kernel.Namespace, name string, addrs []netip.Addr) ([]kernel.Conflict, error)
 	SetSilent(ns kernel.Namespace, name string, silent bool) error
+	Silenced(ns kernel.Namespace, name string) (bool, error)
 	MoveRDMA(name string, from, to kernel.Namespace) error
 }
 

@@ -90,6 +90,7 @@ func (w *wires) Link(ns kernel.Namespace, d device.Device, _ device.Saved) (kern
 type real struct {
 	kernel *kernel.Host
 	store  *state.Store
+	config handover.Config
 	h      *handover.Handover
 	rows   []device.Allocation
 	peers  *kernel.Netns // has the other ends, peer1 and so on
@@ -136,10 +137,11 @@ func newReal(t testing.TB, count int) *real {
 		r.rows = append(r.rows, row)
 		r.store.Put(row)
 	}
-	r.h, err = handover.New(handover.Config{
+	r.config = handover.Config{
 		StateDir: t.TempDir(), Managers: map[device.ManagerType]device.Manager{"wire": w}, Store: r.store, Kernel: machine, Log: log,
 		Migrating: func(string) (bool, bool) { return r.migrating.Load(), true },
-	})
+	}
+	r.h, err = handover.New(r.config)
 	check(t, err)
 	t.Cleanup(func() { check(t, r.h.Close()) })
 	return r

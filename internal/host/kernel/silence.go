@@ -14,9 +14,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// MaxSilence is when the kernel ends a silence by itself. KubeVirt gives up on a migration's target pod
-// after 15 minutes.
+// MaxSilence is when the kernel ends a silence that nobody renews. It does not limit a migration, for which
+// KubeVirt allows 150 seconds per GiB: AwaitArrival renews the silence for as long as that takes.
 const MaxSilence = 30 * time.Minute
+
+const silenceTablePrefix = "weft-silent-"
 
 // SetSilent starts or ends a silence, in which the namespace's own stack sends no IP or ARP packet
 // through the link with this name. The link need not exist yet. Frames from a bridge or a macvtap pass.
@@ -32,7 +34,7 @@ func (n *Netns) SetSilent(name string, silent bool) error {
 
 func (n *Netns) setSilent(name string, silent bool, timeout time.Duration) error {
 	const hookARPOut = 1 // NF_ARP_OUT
-	table := "weft-silent-" + name
+	table := silenceTablePrefix + name
 	var batch []byte
 	for family, hook := range map[uint8]uint32{unix.NFPROTO_ARP: hookARPOut, unix.NFPROTO_INET: unix.NF_INET_LOCAL_OUT} {
 		batch = append(batch, nftDeleteTable(family, table)...)
@@ -44,6 +46,21 @@ func (n *Netns) setSilent(name string, silent bool, timeout time.Duration) error
 		return fmt.Errorf("write nftables table %s: %w", table, err)
 	}
 	return nil
+}
+
+// Silenced reports whether SetSilent has started a silence for the link and not ended it. It may have expired.
+func (h *Host) Silenced(ns Namespace, name string) (silenced bool, err error) {
+	err = inside(ns, func(n *Netns) error {
+		s, err := n.nftSocket()
+		if err != nil {
+			return err
+		}
+		defer s.close()
+		tables, err := s.list(unix.NFT_MSG_GETTABLE, unix.NFPROTO_INET)
+		silenced = slices.ContainsFunc(tables, func(o nftObject) bool { return o.table() == silenceTablePrefix+name })
+		return err
+	})
+	return silenced, wrap("list nftables tables", err)
 }
 
 func silenceTable(family uint8, hook uint32, table, link string, timeout time.Duration) []byte {

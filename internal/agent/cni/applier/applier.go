@@ -2,8 +2,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package applier changes attachments between the runtime's CNI calls: it hot-plugs networks when a
-// pod's annotation changes or the pod started before Weft, repairs lost interfaces, and cleans up
-// orphans, which are sandboxes that never received a DEL.
+// pod's annotation changes or the pod started before Weft, repairs lost interfaces, replaces killed
+// processes that waited for a migrating VM, and cleans up orphans, which are sandboxes that never
+// received a DEL.
 //
 // Invariants:
 //   - It only decides when to run "weft-cni apply". The plugin checks the record and the sandbox
@@ -83,6 +84,7 @@ type Applier struct {
 	wake    wake.Signal
 
 	lossChanged wake.Signal
+	wakeWaiters wake.Signal
 
 	unattached      map[UnreportedPod]*unattachedPod
 	unattachedCount atomic.Int64
@@ -115,11 +117,11 @@ func (b *backoff) fail(outcome, reason string) (isNew bool) {
 	return b.reason != previous
 }
 
-// New returns an Applier. It does nothing before RunCleanup, RunHotPlug or RunRepair.
+// New returns an Applier. It does nothing before RunCleanup, RunHotPlug, RunRepair or RunWaiters.
 func New(opts Options, log *slog.Logger) *Applier {
 	return &Applier{
 		opts: opts, log: log, backoffs: map[recordID]*backoff{}, pods: map[recordID]*plugState{}, wake: wake.New(),
-		counts: map[string]uint64{}, plugs: map[string]uint64{}, lossChanged: wake.New(),
+		counts: map[string]uint64{}, plugs: map[string]uint64{}, lossChanged: wake.New(), wakeWaiters: wake.New(),
 	}
 }
 

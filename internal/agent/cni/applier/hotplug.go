@@ -36,7 +36,10 @@ type plugState struct {
 }
 
 // Wake signals that pods or records have changed. It does not block.
-func (a *Applier) Wake() { a.wake.Raise() }
+func (a *Applier) Wake() {
+	a.wake.Raise()
+	a.wakeWaiters.Raise()
+}
 
 // HotPlugCounts returns the number of hot-plug attempts by outcome.
 func (a *Applier) HotPlugCounts() map[string]uint64 {

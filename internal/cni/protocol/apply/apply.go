@@ -39,6 +39,8 @@ const (
 	Adopt Task = "adopt"
 	// Repair creates an interface again that a running pod has lost.
 	Repair Task = "repair"
+	// Unsilence replaces the killed process that was to end the silence of a migration's target pod.
+	Unsilence Task = "unsilence"
 )
 
 // Request is an apply request.
@@ -58,6 +60,8 @@ type Request struct {
 	Launcher bool `json:"keepPCI,omitempty"`
 	// Lost is the subject of Repair.
 	Lost Lost `json:"lost,omitzero"`
+	// Silent lists the interfaces that are the subject of Unsilence.
+	Silent []string `json:"silent,omitempty"`
 }
 
 // Lost is an interface whose host link is gone.
@@ -109,7 +113,7 @@ func Parse(b []byte) (Request, error) {
 		return o, errors.New(`the agent's request lacks the field "podUID" or "resultsDir"; this is a bug in Weft, please report it`)
 	case o.Task == Adopt:
 		return o, nil
-	case o.Task != Undo && o.Task != Plug && o.Task != Repair:
+	case o.Task != Undo && o.Task != Plug && o.Task != Repair && o.Task != Unsilence:
 		return o, fmt.Errorf("the agent's request has the unknown task %.40q; restart the agent pod to reinstall the plugin", o.Task)
 	case o.Begun.IsZero():
 		return o, errors.New(`the agent's request lacks the field "begun"; this is a bug in Weft, please report it`)

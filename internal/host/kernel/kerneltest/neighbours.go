@@ -29,3 +29,8 @@ func (h *Host) Probe(_ context.Context, ns kernel.Namespace, name string, _ []ne
 func (h *Host) SetSilent(ns kernel.Namespace, name string, _ bool) error {
 	return h.call("SetSilent", ns.Path, name)
 }
+
+// Silenced fakes the kernel.Host method. It reports every link as silenced.
+func (h *Host) Silenced(ns kernel.Namespace, name string) (bool, error) {
+	return true, h.call("Silenced", ns.Path, name)
+}
