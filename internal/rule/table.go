@@ -56,6 +56,8 @@ const (
 	MissingIPAMPlugin          ID = "missing-ipam-plugin"
 	DuplicatePodIfName         ID = "duplicate-pod-ifname"
 	EmptyDevicePool            ID = "empty-device-pool"
+	RepeatedSharedDevice       ID = "repeated-shared-device"
+	UnlistedRDMAClaim          ID = "unlisted-rdma-claim"
 )
 
 // All returns every rule, faults first. The page reference/lint-rules.md is generated from it.
@@ -260,6 +262,14 @@ func All() []Rule { //nolint:funlen // a table
 		{
 			EmptyDevicePool, Warning, "A pool of the network driver has no filter, or names an unknown device manager, or rdma while that is disabled.",
 			"correct the pool's filter",
+		},
+		{
+			RepeatedSharedDevice, Warning, "A claim can get one device of a shared pool several times. The pool and DeviceClass must be in the input.",
+			"use allocationMode: All, or one request per device that selects it",
+		},
+		{
+			UnlistedRDMAClaim, Warning, "No container lists a claim that selects RDMA devices, so none gets their device nodes.",
+			"add the claim to a container's resources.claims",
 		},
 	}
 }

@@ -30,25 +30,39 @@ func (o driverObject) claim() *validate.Claim {
 		c.Requests = append(c.Requests, r)
 	}
 	for _, n := range elements(child(spec, "config")) {
-		var e validate.Entry
-		for _, name := range elements(child(n, "requests")) {
-			e.Requests = append(e.Requests, scalar(resolved(name)))
-		}
-		e.Opaque.Driver, e.Opaque.Parameters = scalar(child(n, "opaque", "driver")), parameters(child(n, "opaque", "parameters"))
+		e := validate.Entry{Requests: requestNames(n)}
+		e.Opaque.Driver = scalar(child(n, "opaque", "driver"))
+		e.Opaque.Parameters = parameters(child(n, "opaque", "parameters"))
 		c.Config = append(c.Config, e)
 	}
-	for _, n := range elements(child(spec, "selectors")) {
+	for _, n := range elements(child(spec, "constraints")) {
+		c.Constraints = append(c.Constraints, validate.Constraint{Requests: requestNames(n), DistinctAttribute: scalar(child(n, "distinctAttribute"))})
+	}
+	c.Selectors = deviceSelectors(spec)
+	return c
+}
+
+// requestNames returns the requests to which a config entry or constraint applies.
+func requestNames(n *yaml.Node) (names []string) {
+	for _, name := range elements(child(n, "requests")) {
+		names = append(names, scalar(resolved(name)))
+	}
+	return names
+}
+
+func deviceSelectors(parent *yaml.Node) (all []validate.Selector) {
+	for _, n := range elements(child(parent, "selectors")) {
 		var s validate.Selector
 		s.CEL.Expression = scalar(child(n, "cel", "expression"))
-		c.Selectors = append(c.Selectors, s)
+		all = append(all, s)
 	}
-	return c
+	return all
 }
 
 func request(n *yaml.Node) validate.Request {
 	count, _ := strconv.ParseInt(scalar(child(n, "count")), 10, 64)
 	return validate.Request{
-		Name: scalar(child(n, "name")), DeviceClassName: scalar(child(n, "deviceClassName")),
+		Name: scalar(child(n, "name")), DeviceClassName: scalar(child(n, "deviceClassName")), Selectors: deviceSelectors(n),
 		AllocationMode: scalar(child(n, "allocationMode")), Count: count, AdminAccess: scalar(child(n, "adminAccess")) == "true",
 	}
 }

@@ -37,25 +37,32 @@ func (w *World) checkDriver() (found []Finding, devices map[string][]validate.De
 	claims := make([]*validate.Claim, len(w.driverObjects))
 	for i, o := range w.driverObjects {
 		if o.kind == v2alpha1.NodeConfigKind || o.kind == v2alpha1.ClusterConfigKind {
-			findings, driver := o.configuration()
-			if found = append(found, findings...); driver != "" && !slices.Contains(cluster.Drivers, driver) {
-				cluster.Drivers = append(cluster.Drivers, driver)
+			findings, spec := o.configuration()
+			found = append(found, findings...)
+			cluster.Pools = append(cluster.Pools, spec.Pools...)
+			if spec.DriverName != "" && !slices.Contains(cluster.Drivers, spec.DriverName) {
+				cluster.Drivers = append(cluster.Drivers, spec.DriverName)
 			}
-		} else if claims[i] = o.claim(); o.kind == validate.KindClass {
+			continue
+		}
+		claims[i] = o.claim()
+		if o.kind == validate.KindClass {
 			cluster.Classes[o.name] = claims[i].Spec
 		}
 	}
 	devices = map[string][]validate.Device{}
+	rdmaRequests := map[string][]string{}
 	for i, o := range w.driverObjects {
 		if claims[i] == nil {
 			continue
 		}
 		devices[o.object()] = cluster.Devices(claims[i])
+		rdmaRequests[o.object()] = cluster.RDMARequests(claims[i])
 		for _, f := range cluster.Check(claims[i]) {
 			found = append(found, o.locate(f, fieldLine(o.node, f.Field)))
 		}
 	}
-	return found, devices
+	return append(found, w.checkListedClaims(rdmaRequests)...), devices
 }
 
 // driverObject is a driver configuration, claim, claim template or device class.
@@ -95,17 +102,19 @@ func (o driverObject) locate(f rule.Finding, line int) Finding {
 	return newFinding(f, &Source{File: o.file, Line: o.from + line})
 }
 
-// configuration validates a node or cluster configuration and returns its driver name.
-func (o driverObject) configuration() (found []Finding, driver string) {
+// configuration validates a node or cluster configuration and returns what it gives a node.
+func (o driverObject) configuration() (found []Finding, node v2alpha1.CiliumNetworkDriverNodeConfigSpec) {
 	c := schemaChecker{object: o, lines: map[string]int{"metadata.name": fieldLine(o.node, "metadata.name")}}
 	var findings []rule.Finding
 	if o.kind == v2alpha1.NodeConfigKind {
 		if spec, ok := decodeSpec[v2alpha1.CiliumNetworkDriverNodeConfigSpec](&c); ok {
-			findings, driver = validate.NodeConfig(o.name, spec), spec.DriverName
+			findings = validate.NodeConfig(o.name, spec)
+			node = *spec
 		}
 	} else if spec, ok := decodeSpec[v2alpha1.CiliumNetworkDriverClusterConfigSpec](&c); ok {
-		if findings = validate.ClusterConfig(o.name, spec); spec.Spec != nil {
-			driver = spec.Spec.DriverName
+		findings = validate.ClusterConfig(o.name, spec)
+		if spec.Spec != nil {
+			node = *spec.Spec
 		}
 	}
 	for _, f := range findings {
@@ -113,7 +122,7 @@ func (o driverObject) configuration() (found []Finding, driver string) {
 			c.found = append(c.found, o.locate(f, c.line(f.Field)))
 		}
 	}
-	return c.found, driver
+	return c.found, node
 }
 
 // decodeSpec decodes the part of an object's spec that matches T, and reports the rest.

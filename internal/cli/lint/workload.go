@@ -21,7 +21,8 @@ type workload struct {
 	surges   bool // an update runs the old and the new pod at once
 	stored   bool // a workload from a cluster, whose own pods may be in the input too
 	claims   []claimRef
-	ips      []netip.Addr // of a running pod
+	listings []claimListing // parallel to claims
+	ips      []netip.Addr   // of a running pod
 }
 
 // claimRef names a ResourceClaim or ResourceClaimTemplate.
@@ -62,6 +63,7 @@ func newWorkload(o manifests.Object) workload {
 			ref.kind, ref.name = dravalidate.KindTemplate, scalar(child(c, "resourceClaimTemplateName"))
 		}
 		w.claims = append(w.claims, ref)
+		w.listings = append(w.listings, newClaimListing(child(child(o.Node, o.Template...), "spec"), scalar(child(c, "name"))))
 	}
 	return w
 }

@@ -37,12 +37,19 @@ type Claim struct {
 
 // Spec is the object at a Claim's Path. It decodes from that object's JSON.
 type Spec struct {
-	Requests  []Request
-	Config    []Entry
-	Selectors []Selector
+	Requests    []Request
+	Config      []Entry
+	Selectors   []Selector
+	Constraints []Constraint
 }
 
-// Selector is a device selector of a DeviceClass.
+// Constraint is an element of constraints.
+type Constraint struct {
+	Requests          []string // empty for all
+	DistinctAttribute string
+}
+
+// Selector is a device selector of a DeviceClass or request.
 type Selector struct{ CEL struct{ Expression string } }
 
 // Request is a request, its "exactly" object, or a subrequest.
@@ -50,6 +57,7 @@ type Request struct {
 	Name, DeviceClassName, AllocationMode string
 	Count                                 int64
 	AdminAccess                           bool
+	Selectors                             []Selector
 	Exactly                               *Request
 	FirstAvailable                        []Request
 }
@@ -93,6 +101,7 @@ type Network struct {
 type Cluster struct {
 	Drivers []string // the names under which the network driver runs
 	Classes map[string]Spec
+	Pools   []v2alpha1.DevicePool // of all configurations
 	// Network looks up a NAD. If it is nil, ipamNetwork is not followed.
 	Network   func(namespace, name string) (nad Network, found bool)
 	Isolation ipamnet.Isolation
@@ -126,7 +135,7 @@ func (c *Cluster) Check(claim *Claim) (found []rule.Finding) {
 			named[name] = d
 		}
 	}
-	return found
+	return append(found, c.checkShared(claim)...)
 }
 
 // entry checks one entry's parameters.

@@ -1,0 +1,102 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lint_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/weftnet/weft/internal/rule"
+)
+
+const ownAttribute = `device.attributes["networkdriver.cilium.io"].`
+
+// rdmaObjects has the pools shared and whole of the manager rdma, and the pool vfs, each with a class of its name.
+func rdmaObjects(devices string) string {
+	text := `---
+{apiVersion: cilium.io/v2alpha1, kind: CiliumNetworkDriverClusterConfig, metadata: {name: c}, spec: {spec: {
+  deviceManagerConfigs: {rdma: {enabled: true}}, pools: [{name: shared, shared: true, filter: {deviceManagers: [rdma]}},
+  {name: whole, filter: {deviceManagers: [rdma]}}, {name: vfs, filter: {deviceManagers: [sr-iov]}}]}}}
+`
+	for _, pool := range []string{"shared", "whole", "vfs"} {
+		text += fmt.Sprintf("---\n{apiVersion: resource.k8s.io/v1, kind: DeviceClass, metadata: {name: %s}, spec: {%s}}\n",
+			pool, selecting(ownAttribute+`pool == "`+pool+`"`))
+	}
+	return text + "---\n{apiVersion: resource.k8s.io/v1, kind: ResourceClaimTemplate, metadata: {name: t}, spec: {spec: {devices: {" + devices + "}}}}\n"
+}
+
+func selecting(expression string) string {
+	return "selectors: [{cel: {expression: '" + expression + "'}}]"
+}
+
+func exactly(name, class, more string) string {
+	return fmt.Sprintf("{name: %s, exactly: {deviceClassName: %s, %s}}, ", name, class, more)
+}
+
+// wantOnly checks that the input has one finding that contains text, or none if text is empty.
+func wantOnly(t *testing.T, input string, id rule.ID, text string) {
+	t.Helper()
+	got := findings(t, input)
+	if text == "" && len(got) == 0 || text != "" && len(got) == 1 && got[0].Rule == id && strings.Contains(got[0].String(), text) {
+		return
+	}
+	t.Errorf("%sgot %+v, want only %q", input, got, text)
+}
+
+func TestRequestsThatCanRepeatASharedDevice(t *testing.T) {
+	pair := exactly("a", "shared", "") + exactly("b", "shared", "")
+	named := func(name string) string {
+		return exactly(name, "shared", selecting(ownAttribute+`rdmaName == "`+name+`"`))
+	}
+	for _, c := range []struct{ requests, constraints, want string }{
+		{exactly("a", "shared", "count: 8"), "", "request a asks for 8 devices of the shared pool shared"},
+		{exactly("a", "other", "count: 2, "+selecting(ownAttribute+`linkLayer == "InfiniBand"`)), "", "request a asks for 2"},
+		{"{name: a, firstAvailable: [{name: x, deviceClassName: vfs}, {name: z, deviceClassName: shared, count: 2}]}", "", "request a/z asks for 2"},
+		{pair + exactly("c", "shared", ""), "", "requests a and b select the same devices"},
+		{pair, "{matchAttribute: resource.kubernetes.io/pcieRoot}", "requests a and b"},
+		{pair, "{requests: [a], distinctAttribute: networkdriver.cilium.io/rdmaName}", "requests a and b"},
+
+		{pair, "{distinctAttribute: networkdriver.cilium.io/rdmaName}", ""},
+		{named("a") + named("b"), "", ""},
+		{exactly("a", "shared", "allocationMode: All"), "", ""},
+		{exactly("a", "whole", "count: 8") + exactly("b", "whole", "") + exactly("c", "gpu", "count: 8"), "", ""},
+		{"{name: a, firstAvailable: [{name: x, deviceClassName: shared}, {name: z, deviceClassName: shared}]}", "", ""},
+	} {
+		wantOnly(t, rdmaObjects("requests: ["+c.requests+"], constraints: ["+c.constraints+"]"), rule.RepeatedSharedDevice, c.want)
+	}
+}
+
+func TestRDMAClaimThatNoContainerLists(t *testing.T) {
+	const (
+		pod = "---\n{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {resourceClaims: [{name: net, resourceClaimTemplateName: t}], %s}}\n"
+		job = "---\n{apiVersion: batch/v1, kind: Job, metadata: {name: p}, " +
+			"spec: {template: {spec: {resourceClaims: [{name: net, resourceClaimTemplateName: t}], %s}}}}\n"
+		none    = "containers: [{name: c}]"
+		warning = "no container lists request a of ResourceClaimTemplate default/t, so none gets its RDMA device nodes; add {name: net}"
+	)
+	listing := func(claim string) string { return "containers: [{name: c, resources: {claims: [" + claim + "]}}]" }
+	rdma := exactly("a", "whole", "") + exactly("gpu", "gpu", "")
+	for _, c := range []struct{ requests, spec, want string }{
+		{rdma, none, warning},
+		{rdma, "hostNetwork: true, " + none, warning},
+		{rdma, listing("{name: other}"), warning},
+		{rdma, listing("{name: net, request: gpu}"), warning},
+		{exactly("a", "vfs", selecting(ownAttribute+"rdma")), none, warning},
+		{exactly("a", "vfs", selecting(ownAttribute+"rdma == true")), none, warning},
+		{exactly("a", "other", selecting(ownAttribute+`deviceManager == "rdma"`)), none, warning},
+
+		{rdma, listing("{name: net}"), ""},
+		{rdma, listing("{name: net, request: a}"), ""},
+		{rdma, none + ", initContainers: [{name: i, resources: {claims: [{name: net}]}}]", ""},
+		{exactly("a", "vfs", ""), none, ""},
+		{exactly("a", "vfs", selecting("!"+ownAttribute+"rdma")), none, ""},
+		{exactly("a", "vfs", selecting(ownAttribute+"rdma == false")), none, ""},
+		{exactly("a", "other", selecting(`device.attributes["dra.net"].rdma == true`)), none, ""},
+	} {
+		for _, workload := range []string{pod, job} {
+			wantOnly(t, rdmaObjects("requests: ["+c.requests+"]")+fmt.Sprintf(workload, c.spec), rule.UnlistedRDMAClaim, c.want)
+		}
+	}
+}
