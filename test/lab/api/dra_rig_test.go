@@ -33,6 +33,7 @@ import (
 	"github.com/weftnet/weft/internal/agent"
 	"github.com/weftnet/weft/internal/agent/config"
 	"github.com/weftnet/weft/internal/agent/debug"
+	"github.com/weftnet/weft/internal/agent/netdriver"
 	"github.com/weftnet/weft/internal/dra/kubelet/kubelettest"
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/kernel"
@@ -59,6 +60,7 @@ type draNode struct {
 	name    string
 	kube    kubernetes.Interface // admin client
 	host    *kerneltest.Host
+	kernel  netdriver.Kernel // what the agent uses; by default host
 	kubelet *kubelettest.Kubelet
 	dir     string
 	token   string
@@ -114,6 +116,7 @@ func startNode(t *testing.T, kube kubernetes.Interface, name string) *draNode {
 func newNode(t *testing.T, kube kubernetes.Interface, name string) *draNode {
 	t.Helper()
 	n := &draNode{t: t, name: name, kube: kube, host: kerneltest.NewHost(), kubelet: kubelettest.Start(t), dir: t.TempDir()}
+	n.kernel = memory{n.host}
 	n.host.AddPF("0000:03:00.0", "ens1f0", 8)
 	n.host.ChangeFunction("0000:03:00.0", func(f *kernel.Function) { f.Vendor, f.Device, f.Driver = "0x15b3", "0x101d", "mlx5_core" })
 	n.join()
@@ -221,7 +224,7 @@ networkDriver: {enabled: true, kubeletDir: %[3]s, nriSocket: %[3]s/nri.sock, cdi
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	a.UseKernel(memory{n.host})
+	a.UseKernel(n.kernel)
 	ctx, cancel := context.WithCancel(context.Background()) //nolint:usetesting // the agent must stop before its dependencies
 	ended := make(chan error, 1)
 	go func() { ended <- a.Run(ctx) }()

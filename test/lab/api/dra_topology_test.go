@@ -37,7 +37,10 @@ metadata: {name: aligned}
 spec:
   devices:
     requests:
-    - {name: nic, exactly: {deviceClassName: %[2]s, selectors: [{cel: {expression: '"rdma" in device.attributes["networkdriver.cilium.io"]'}}]}}
+    - name: nic
+      exactly:
+        deviceClassName: %[2]s
+        selectors: [{cel: {expression: 'device.driver == "networkdriver.cilium.io" && device.attributes["networkdriver.cilium.io"].rdma'}}]
     - {name: gpu, exactly: {deviceClassName: %[2]s, selectors: [{cel: {expression: 'device.driver == "gpu.example.com"'}}]}}
     constraints: [{matchAttribute: resource.kubernetes.io/pcieRoot}]
 ---

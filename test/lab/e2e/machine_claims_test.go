@@ -72,8 +72,8 @@ func (r *machineRig) staticAddresses() {
 	r.create("static", "", claiming("static"), defaultCapabilities)
 	r.create("peer", "", claiming("peer"), defaultCapabilities)
 	r.running("static", "peer")
-	r.podPrints("static", "ip link show net1; ip route; grep . /proc/sys/net/ipv4/conf/*/arp_filter",
-		"mtu 1400", "02:00:00:00:00:10", "198.51.100.0/24 via 192.0.2.1", "net1/arp_filter:1", "eth0/arp_filter:0")
+	r.podPrints("static", "ip link show net1; ip route; grep . /proc/sys/net/ipv4/conf/*/arp_ignore",
+		"mtu 1400", "02:00:00:00:00:10", "198.51.100.0/24 via 192.0.2.1", "net1/arp_ignore:1", "eth0/arp_ignore:0")
 	r.podPrints("peer", "ping -c1 -W5 192.0.2.10 && ping -c1 -W5 2001:db8::10")
 	if ips := r.kubectl("--namespace="+r.ns, "get", "resourceclaims", "-o", "jsonpath={..networkData.ips}"); !strings.Contains(ips, `["192.0.2.10/24","2001:db8::10/64"]`) {
 		r.t.Errorf("networkData.ips: %s", ips)
