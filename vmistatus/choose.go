@@ -26,7 +26,10 @@ type chosenAddress struct {
 func (m *merger) chooseAddresses(e *entry, first bool, out *Interface, why *Explanation) {
 	c := addressChoice{merger: m, e: e}
 	allowed := m.rules(e)[Addresses]
-	podKnown := !slices.Contains(allowed, FromPod) || c.readPod()
+	podKnown := true
+	if slices.Contains(allowed, FromPod) {
+		podKnown = c.readPod()
+	}
 	c.readGuest()
 	switch {
 	case len(e.guest) == 0:
@@ -161,7 +164,8 @@ func (c *addressChoice) takeGuest(rule Rule) {
 
 // mergeFamily implements FamilyMerge.
 func (c *addressChoice) mergeFamily(f family) {
-	switch pod, guest := c.pod.only(f), c.guest.only(f); {
+	pod, guest := c.pod.only(f), c.guest.only(f)
+	switch {
 	case pod.empty():
 		c.fill(guest)
 	case guest.empty():
@@ -246,7 +250,8 @@ func (c *addressChoice) warnMismatch() {
 		return // behind NAT the addresses always differ
 	}
 	for _, f := range []family{v4, v6} {
-		if pod, guest := c.pod.only(f), c.guest.only(f); !pod.empty() && guest.hasUsable() && !guest.sharesUsable(pod) {
+		pod, guest := c.pod.only(f), c.guest.only(f)
+		if !pod.empty() && guest.hasUsable() && !guest.sharesUsable(pod) {
 			c.warn(AddressConflict, c.e.name, "the guest uses %s on %s, but the pod was assigned %s", guest, c.label(c.e), pod)
 		}
 	}

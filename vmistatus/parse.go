@@ -88,7 +88,8 @@ func (r *domainReader) domain() error {
 		}
 		switch t := token.(type) {
 		case xml.StartElement:
-			if r.elements++; r.elements > maxElements {
+			r.elements++
+			if r.elements > maxElements {
 				return fmt.Errorf("there are more than %d elements", maxElements)
 			}
 			if depth == 0 && t.Name.Local != "domain" {
@@ -106,7 +107,8 @@ func (r *domainReader) domain() error {
 			}
 			depth++
 		case xml.EndElement:
-			if depth--; depth == 0 {
+			depth--
+			if depth == 0 {
 				return nil
 			}
 		}
@@ -204,7 +206,8 @@ func (i *guestIPs) UnmarshalJSON(text []byte) error {
 		if err := dec.Decode(&a); err != nil {
 			return err
 		}
-		if *i = append(*i, a.IP); len(*i) == maxGuestIPs {
+		*i = append(*i, a.IP)
+		if len(*i) == maxGuestIPs {
 			return errStop
 		}
 		return nil

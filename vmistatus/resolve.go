@@ -12,7 +12,8 @@ func (m *merger) resolve(entries []entry) {
 		e, out, why := &entries[i], &m.result.Interfaces[i], &m.result.Explain[i]
 		why.Kind = e.kind
 		m.chooseAddresses(e, i == 0, out, why)
-		if out.Name = e.name; e.name != "" { // already truncated by dropDuplicates
+		out.Name = e.name // already truncated by dropDuplicates
+		if e.name != "" {
 			by := m.rules(e)[Name][0]
 			why.Fields[Name] = Origin{by, ruleOf(e.kind, by, Name)}
 		}
@@ -144,7 +145,8 @@ func (m *merger) queues(e *entry) (int32, Origin) {
 func (m *merger) warnUnusedCaches() {
 	for i := range m.Interfaces {
 		name := m.Interfaces[i].Name
-		if n, err := m.names.get(name), m.PodCache[name].Err; err != nil && n.spec == i && !n.taken {
+		n := m.names.get(name)
+		if err := m.PodCache[name].Err; err != nil && n.spec == i && !n.taken {
 			m.warn(SourceUnreadable, name, "cannot read KubeVirt's pod interface cache for network %s: %v", name, err)
 		}
 	}

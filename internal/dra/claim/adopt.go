@@ -36,7 +36,7 @@ func (c *Claims) markSynced(driver string) bool {
 
 // scheduleFirstSync queues syncClaims once per driver name.
 func (c *Claims) scheduleFirstSync(driver string, after time.Duration) {
-	if c.markSynced(driver) {
+	if first := c.markSynced(driver); first {
 		c.scheduleSync(driver, after)
 	}
 }

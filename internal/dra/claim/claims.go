@@ -4,7 +4,6 @@
 package claim
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -136,7 +135,9 @@ func New(cfg Config) (*Claims, error) {
 	if cfg.Observe == nil {
 		cfg.Observe = func(Outcome) {}
 	}
-	cfg.Boot = cmp.Or(cfg.Boot, journal.BootID())
+	if cfg.Boot == "" {
+		cfg.Boot = journal.BootID()
+	}
 	records, err := openRecords(cfg.StateDir)
 	if err != nil {
 		return nil, fmt.Errorf("open claim records: %w", err)

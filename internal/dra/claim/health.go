@@ -134,8 +134,12 @@ func (c *Claims) checkDevices(ctx context.Context) error {
 func (c *Claims) checkDevice(ctx context.Context, row device.Allocation, link device.Presence, last deviceHealth) deviceHealth {
 	state := deviceHealth{row: row}
 	err := c.managerFault(row)
-	if lost := err; errors.Is(lost, device.ErrSettingLost) && c.refresh(ctx, row.ClaimUID) == nil {
-		if err = c.managerFault(row); err == nil {
+	if errors.Is(err, device.ErrSettingLost) {
+		lost := err
+		if failed := c.refresh(ctx, row.ClaimUID); failed == nil {
+			err = c.managerFault(row)
+		}
+		if err == nil {
 			state.repaired = lost.Error()
 		}
 	}

@@ -31,8 +31,10 @@ func (c *Claims) prepare(ctx context.Context, claim *resourceapi.ResourceClaim, 
 		return nil, err
 	}
 	l, err := c.reconcile(ctx, claim, driver)
-	if busy, ok := errors.AsType[*BusyError](err); ok && c.awaitRelease(ctx, busy.OwnerUID) {
-		l, err = c.reconcile(ctx, claim, driver)
+	if busy, ok := errors.AsType[*BusyError](err); ok {
+		if released := c.awaitRelease(ctx, busy.OwnerUID); released {
+			l, err = c.reconcile(ctx, claim, driver)
+		}
 	}
 	if err != nil {
 		return nil, err
@@ -77,7 +79,13 @@ func (c *Claims) awaitRelease(ctx context.Context, uid types.UID) bool {
 	ctx, cancel := context.WithTimeout(ctx, undoTimeout/2)
 	defer cancel()
 	rec, l, err := c.acquire(ctx, uid)
-	return err == nil && rec.Close() == nil && l.phase == none
+	if err != nil {
+		return false
+	}
+	if err := rec.Close(); err != nil {
+		return false
+	}
+	return l.phase == none
 }
 
 func (c *Claims) plan(claim *resourceapi.ResourceClaim, driver string) (claimPlan, error) {
@@ -221,7 +229,10 @@ func (c *Claims) setUp(ctx context.Context, rec *journal.Record, p claimPlan) er
 		}
 		if d.Config.Driver != "" {
 			binds.Go(step)
-		} else if step(); errs[i] != nil {
+			continue
+		}
+		step()
+		if errs[i] != nil {
 			break
 		}
 	}

@@ -33,7 +33,7 @@ func (c *Claims) unprepare(ctx context.Context, uid types.UID) (int, error) {
 		return 0, nil
 	}
 	if err := c.undo(ctx, rec, l); err != nil {
-		if !c.withhold(rec) {
+		if withheld := c.withhold(rec); !withheld {
 			return 0, err
 		}
 		c.cfg.Log.ErrorContext(ctx, "cannot restore a claim's devices; the pod can be deleted, but the devices are not advertised until they are restored",

@@ -63,9 +63,18 @@ func (r *retryQueue) run(ctx context.Context) {
 
 func (r *retryQueue) process(ctx context.Context, key string) {
 	do, pending := r.tasks.Load(key)
-	if !pending || ctx.Err() != nil || (*do.(*task))(ctx) == nil && r.tasks.CompareAndDelete(key, do) {
+	if !pending || ctx.Err() != nil {
 		r.queue.Forget(key)
 		return
 	}
-	r.queue.AddRateLimited(key)
+	run := *do.(*task)
+	if err := run(ctx); err != nil {
+		r.queue.AddRateLimited(key)
+		return
+	}
+	if deleted := r.tasks.CompareAndDelete(key, do); !deleted { // a newer task has the key
+		r.queue.AddRateLimited(key)
+		return
+	}
+	r.queue.Forget(key)
 }

@@ -72,13 +72,15 @@ func (c *Claims) putEntries(ctx context.Context, claim *resourceapi.ResourceClai
 		}
 		entries = append(entries, e)
 	}
-	if !merge(claim.DeepCopy(), entries) {
+	if changed := merge(claim.DeepCopy(), entries); !changed {
 		return errors.Join(errs...)
 	}
 	start := time.Now()
 	err := c.cfg.API.WriteStatus(ctx, claim, func(fresh *resourceapi.ResourceClaim) bool {
-		// Skip a claim that has been replaced or deallocated.
-		return fresh.UID == claim.UID && sameDevices(l.body, fresh, l.body.Driver) && merge(fresh, entries)
+		if fresh.UID != claim.UID || !sameDevices(l.body, fresh, l.body.Driver) {
+			return false // it has been replaced or deallocated
+		}
+		return merge(fresh, entries)
 	})
 	c.cfg.Observe(Outcome{Call: "status", Devices: len(entries), Took: time.Since(start), Err: err})
 	if apierrors.IsNotFound(err) {

@@ -34,7 +34,7 @@ func (s VFSetting) Equal(vf kernel.VF, change kernel.VFChange) bool {
 func VFSettings(c v2alpha1.DeviceConfig, restoreMAC bool) []VFSetting {
 	type change = kernel.VFChange
 	mac, _ := net.ParseMAC(c.MAC) // nil if unset
-	linkState := map[string]kernel.VFLinkState{"enable": kernel.VFLinkEnable, "disable": kernel.VFLinkDisable}[c.LinkState]
+	linkState := vfLinkState(c.LinkState)
 	return slices.DeleteFunc([]VFSetting{{
 		// The three are written together, because an existing priority and protocol belong to the previous VLAN.
 		Name: named("vlan", c.VLAN, named("vlanQoS", c.VLANQoS, named("vlanProto", c.VLANProto, ""))), Requested: c.VLAN != 0,
@@ -92,4 +92,15 @@ func RejectVFParameters(name string, c v2alpha1.DeviceConfig) error {
 		return fmt.Errorf("driver %s: %s is not an SR-IOV VF; remove the parameter", c.Driver, name)
 	}
 	return nil
+}
+
+func vfLinkState(parameter string) kernel.VFLinkState {
+	switch parameter {
+	case "enable":
+		return kernel.VFLinkEnable
+	case "disable":
+		return kernel.VFLinkDisable
+	default:
+		return kernel.VFLinkAuto
+	}
 }

@@ -183,7 +183,7 @@ func (d *Driver) Run(ctx context.Context) error {
 		parts.Go(func() { d.manage(ctx, k) })
 	}
 	d.configureKinds()
-	if !d.recover(ctx) {
+	if recovered := d.recover(ctx); !recovered {
 		return nil
 	}
 	d.serve(ctx)

@@ -37,7 +37,8 @@ func (h *Handover) announce(ns kernel.Namespace, name string) {
 			pause := carrierPoll
 			switch err := h.cfg.Kernel.Announce(ns, name); {
 			case err == nil:
-				sent, pause = sent+1, announcePause
+				sent++
+				pause = announcePause
 			case errors.Is(err, fs.ErrNotExist): // the sandbox has stopped
 				return
 			case !errors.Is(err, kernel.ErrNotForwarding) || time.Now().After(deadline):

@@ -77,7 +77,11 @@ type Registration struct {
 
 // New returns a Registration that does nothing until Run.
 func New(cfg Config, log *slog.Logger) *Registration {
-	cfg.Boot, cfg.Slow, cfg.Check = cmp.Or(cfg.Boot, journal.BootID()), cmp.Or(cfg.Slow, slow), cmp.Or(cfg.Check, check)
+	if cfg.Boot == "" {
+		cfg.Boot = journal.BootID()
+	}
+	cfg.Slow = cmp.Or(cfg.Slow, slow)
+	cfg.Check = cmp.Or(cfg.Check, check)
 	if cfg.Report == nil {
 		cfg.Report = func(Status) {}
 	}

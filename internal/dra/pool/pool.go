@@ -67,7 +67,8 @@ func Assign(devices []device.Device, allocations []device.Allocation, pools []v2
 		}
 		if pin, ok := pins[d.Name()]; ok {
 			var reason Reason
-			if chosen, reason = pinned(pin, out.Pools); reason != "" {
+			chosen, reason = pinned(pin, out.Pools)
+			if reason != "" {
 				out.Withheld = append(out.Withheld, Withheld{Device: d.Name(), Reason: reason, Pools: pin})
 			}
 		}

@@ -92,7 +92,7 @@ func (p *Publisher) Run(ctx context.Context) error {
 		changed := p.opts.Store.Changed()
 		var retry <-chan time.Time
 		if c := p.take(); c != nil {
-			if p.reconcile(ctx, *c, &l) {
+			if done := p.reconcile(ctx, *c, &l); done {
 				backoff.Reset()
 			} else {
 				retry = time.After(backoff.Next())
@@ -134,7 +134,8 @@ func (p *Publisher) reconcile(ctx context.Context, c Config, l *lastPublished) b
 	out := Outcome{Devices: count(c.Node, resources), Problems: problems}
 	if !l.done || !equal(l.resources, resources) {
 		out.Published = true
-		if out.Err = p.opts.Publish(ctx, resources); out.Err == nil {
+		out.Err = p.opts.Publish(ctx, resources)
+		if out.Err == nil {
 			*l = lastPublished{done: true, driver: c.Driver, resources: resources, problems: problems}
 			p.opts.Log.InfoContext(ctx, "published devices", "pools", len(resources.Pools), "devices", total(out.Devices))
 		} else {

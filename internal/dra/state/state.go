@@ -178,7 +178,7 @@ func (s *Store) update(change func(statedb.WriteTxn) bool) {
 	txn := s.db.WriteTxn(s.devices, s.allocations)
 	defer txn.Abort() // also covers a panic; a no-op after Commit
 	complete := len(s.waiting) == 0
-	if !change(txn) {
+	if changed := change(txn); !changed {
 		return
 	}
 	txn.Commit()

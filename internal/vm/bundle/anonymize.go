@@ -89,7 +89,8 @@ func (p *pseudonyms) keepBehindMasquerade(b *Bundle) {
 			if err != nil || r.Rule != vmistatus.BehindMasquerade || p.ips[ip].IsValid() {
 				continue
 			}
-			if n := byte(len(p.ips) + 1); ip.Is4() {
+			n := byte(len(p.ips) + 1)
+			if ip.Is4() {
 				p.ips[ip] = netip.AddrFrom4([4]byte{10, 0, 2, n})
 			} else {
 				p.ips[ip] = netip.AddrFrom16([16]byte{0: 0xfd, 1: 0x10, 5: 2, 15: n})
@@ -139,7 +140,9 @@ func (p *pseudonyms) matchAt(s string, i int) (n int, alias string) {
 	if !isHex(c) && c != ':' {
 		return 0, ""
 	}
-	rest, mac, six, ip := s[i:], 0, 0, netip.Addr{}
+	rest := s[i:]
+	var mac, six int
+	var ip netip.Addr
 	if atWordStart(s, i) {
 		if n, alias := p.reverseDNS(rest); n > 0 {
 			return n, alias

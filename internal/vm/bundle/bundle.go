@@ -130,7 +130,8 @@ func checkDepth(text []byte) error {
 			quoted = !quoted
 		case quoted:
 		case c == '{' || c == '[':
-			if depth++; depth > maxDepth {
+			depth++
+			if depth > maxDepth {
 				return fmt.Errorf("nesting is deeper than %d levels", maxDepth)
 			}
 		case c == '}' || c == ']':

@@ -84,8 +84,11 @@ func (l *Listener) listen(ctx context.Context) error {
 		}
 		now := time.Now()
 		pace.Done(now)
+		if !addr.IsValid() {
+			continue
+		}
 		l.mu.Lock()
-		added := addr.IsValid() && l.tableOf(addr).see(addr, now)
+		added := l.tableOf(addr).see(addr, now)
 		l.mu.Unlock()
 		if added {
 			l.Changed()

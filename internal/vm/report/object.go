@@ -26,7 +26,7 @@ import (
 // syncReport creates or updates the VMI's VMINetworkReport if it is out of date.
 func (r *Reporter) syncReport(ctx context.Context, key string, vmi *v1.VirtualMachineInstance, w *trackedVM, v *evaluation) error {
 	old := cmp.Or(r.reports.Get(vmi.Namespace, vmi.Name), &v1alpha1.VMINetworkReport{})
-	if r.dueChange(key, vmi, w, v, old) == unchanged {
+	if due := r.dueChange(key, vmi, w, v, old); due == unchanged {
 		return nil
 	}
 	// The cache may lag behind our last write, and lacks a report that another node wrote before a
@@ -64,7 +64,7 @@ func (r *Reporter) syncReport(ctx context.Context, key string, vmi *v1.VirtualMa
 // dueChange returns the change to write now. If a change must wait, it requeues the VMI and
 // returns unchanged.
 func (r *Reporter) dueChange(key string, vmi *v1.VirtualMachineInstance, w *trackedVM, v *evaluation, old *v1alpha1.VMINetworkReport) change {
-	if r.inheritObserved(vmi, w, old) {
+	if inherited := r.inheritObserved(vmi, w, old); inherited {
 		r.queue.Add(key) // v lacks the addresses
 		return unchanged
 	}

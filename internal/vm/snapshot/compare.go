@@ -25,7 +25,8 @@ func Conflicts(spec []v1.Interface, have, want []vmistatus.Interface) []string {
 	for i := range spec {
 		name := spec[i].Name
 		named := func(e vmistatus.Interface) bool { return e.Name == name }
-		switch h, w := slices.IndexFunc(have, named), slices.IndexFunc(want, named); {
+		h, w := slices.IndexFunc(have, named), slices.IndexFunc(want, named)
+		switch {
 		case h >= 0 && w >= 0:
 			all = append(all, fieldConflicts(&have[h], &want[w])...)
 		case w >= 0:

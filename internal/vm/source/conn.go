@@ -148,7 +148,16 @@ const (
 
 // String returns the state's name.
 func (s State) String() string {
-	return cmp.Or(map[State]string{Running: "running", Paused: "paused", Off: "off"}[s], "unknown")
+	switch s {
+	case Running:
+		return "running"
+	case Paused:
+		return "paused"
+	case Off:
+		return "off"
+	default:
+		return "unknown"
+	}
 }
 
 // State returns the run state of d.

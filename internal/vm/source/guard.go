@@ -264,7 +264,8 @@ func (g *guard) handleEvent() error {
 	if now := time.Now(); now.Sub(g.second) >= time.Second {
 		g.second, g.events = now, 0
 	}
-	if g.events++; g.events > maxEvents {
+	g.events++
+	if g.events > maxEvents {
 		return fmt.Errorf("libvirt sent more than %d events a second", maxEvents)
 	}
 	g.event()

@@ -38,7 +38,8 @@ func (g *guard) session() *session {
 // Read returns validated packets, then io.EOF. guard.err has the reason for the EOF.
 func (s *session) Read(b []byte) (int, error) {
 	if len(s.pending) == 0 {
-		if s.pending = s.next(); s.pending == nil {
+		s.pending = s.next()
+		if s.pending == nil {
 			if s.opened {
 				<-s.attached // an EOF during ConnectToURI races with go-libvirt's connection state
 			}

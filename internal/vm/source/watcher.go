@@ -98,7 +98,7 @@ func (w *Watcher) Poke() { w.event.Raise() }
 // SetFrozen tells the Watcher whether the guest's file systems are frozen for a snapshot. libvirt
 // reports such a domain as running.
 func (w *Watcher) SetFrozen(frozen bool) {
-	if w.frozen.Swap(frozen) != frozen {
+	if was := w.frozen.Swap(frozen); was != frozen {
 		w.Poke()
 	}
 }

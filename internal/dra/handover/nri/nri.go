@@ -362,10 +362,16 @@ func (h hooks) reconcileAll(generation int, pods []*api.PodSandbox) {
 	reported := false
 	backoff := wake.Backoff{Min: h.p.cfg.Backoff, Max: maxBackoff}
 	for {
-		pods = slices.DeleteFunc(pods, func(pod *api.PodSandbox) bool {
-			last, ended := h.p.syncState(generation, pod.GetId())
-			return !last || ended || h.reconcile(generation, pod, reported)
-		})
+		var failed []*api.PodSandbox
+		for _, pod := range pods {
+			if last, ended := h.p.syncState(generation, pod.GetId()); !last || ended {
+				continue
+			}
+			if done := h.reconcile(generation, pod, reported); !done {
+				failed = append(failed, pod)
+			}
+		}
+		pods = failed
 		if len(pods) == 0 {
 			return
 		}
@@ -397,7 +403,8 @@ func (p *Plugin) beginSync(pods []*api.PodSandbox) (generation int) {
 func (p *Plugin) endSync() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.syncing--; p.syncing == 0 {
+	p.syncing--
+	if p.syncing == 0 {
 		p.ended = nil
 	}
 }

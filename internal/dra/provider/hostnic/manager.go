@@ -152,7 +152,8 @@ type saved struct {
 
 // decode returns only the name if the saved state is unreadable.
 func decode(dev device.Device, data device.Saved) (d Device, s saved) {
-	if d, _ = dev.(Device); json.Unmarshal(data, &s) != nil {
+	d, _ = dev.(Device)
+	if err := json.Unmarshal(data, &s); err != nil {
 		s = saved{LinkState: kernel.LinkState{Name: d.IfName}}
 	}
 	return d, s

@@ -154,7 +154,8 @@ func (m *Manager) Nodes(dev device.Device) []string {
 	group := d.iommuGroup
 	// Records do not store the group, and a reboot may renumber it.
 	if f, err := m.conf.Kernel.Function(d.Addr); err == nil {
-		if group = f.IOMMUGroup; f.NoIOMMU {
+		group = f.IOMMUGroup
+		if f.NoIOMMU {
 			group = "noiommu-" + group
 		}
 	}
