@@ -77,7 +77,8 @@ func (a addresses) usableFirst() {
 	next := [...][]netip.Addr{v4: ordered.only(v4).list, v6: ordered.only(v6).list}
 	for i, ip := range a.list {
 		f := familyOf(ip)
-		a.list[i], next[f] = next[f][0], next[f][1:]
+		a.list[i] = next[f][0]
+		next[f] = next[f][1:]
 	}
 }
 

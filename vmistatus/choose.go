@@ -46,10 +46,12 @@ func (m *merger) chooseAddresses(e *entry, first bool, out *Interface, why *Expl
 	}
 	c.warnMismatch()
 	for _, a := range c.limit() {
-		out.IPs, why.Addresses = append(out.IPs, a.ip.String()), append(why.Addresses, a.origin)
+		out.IPs = append(out.IPs, a.ip.String())
+		why.Addresses = append(why.Addresses, a.origin)
 	}
 	if len(out.IPs) > 0 {
-		out.IP, why.Fields[Addresses] = out.IPs[0], why.Addresses[0]
+		out.IP = out.IPs[0]
+		why.Fields[Addresses] = why.Addresses[0]
 	} else {
 		why.Fields[Addresses] = c.whyNone()
 	}

@@ -201,7 +201,8 @@ func (m *podMatcher) find(own func(int, *PodNetwork) bool) {
 		for j := range m.listed {
 			p := &m.listed[j]
 			if m.found[i] == nil && !m.taken[j] && !p.Default && own(i, p) {
-				m.found[i], m.taken[j] = p, true
+				m.found[i] = p
+				m.taken[j] = true
 			}
 		}
 	}
@@ -223,7 +224,8 @@ func (m *podMatcher) interfaces() []Interface {
 	var out []Interface
 	if m.primary != nil {
 		e, _ := m.previous(m.primary.Name)
-		e.Name, e.PodInterfaceName = m.primary.Name, m.primaryName(e.PodInterfaceName)
+		e.Name = m.primary.Name
+		e.PodInterfaceName = m.primaryName(e.PodInterfaceName)
 		out = append(out, e)
 	}
 	for i := range m.secondaries {

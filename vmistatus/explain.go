@@ -78,7 +78,8 @@ type PrecedenceRow struct {
 
 // Precedence returns the table that Merge uses to choose values.
 func Precedence() []PrecedenceRow {
-	t, except := precedence(FamilyMerge, false), precedence(PodAuthoritative, true)
+	t := precedence(FamilyMerge, false)
+	except := precedence(PodAuthoritative, true)
 	var rows []PrecedenceRow
 	for k := range NumKinds {
 		for f := range NumFields {

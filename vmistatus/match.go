@@ -92,7 +92,8 @@ func (m *merger) currentGuest() []GuestInterface {
 	}
 	// After a restart or a migration, the caller has no earlier reply to pass in.
 	if guest == nil && (d.GuestErr != nil || d.Agent == AgentSilent) {
-		guest, m.guestFromPrevious = m.previousGuest(), true
+		guest = m.previousGuest()
+		m.guestFromPrevious = true
 	}
 	switch {
 	case d.Agent == AgentSilent && len(guest) > 0:

@@ -9,7 +9,9 @@ func (m *merger) resolve(entries []entry) {
 	m.result.Interfaces = make([]Interface, n)
 	m.result.Explain = make([]Explanation, n)
 	for i := range entries {
-		e, out, why := &entries[i], &m.result.Interfaces[i], &m.result.Explain[i]
+		e := &entries[i]
+		out := &m.result.Interfaces[i]
+		why := &m.result.Explain[i]
 		why.Kind = e.kind
 		m.chooseAddresses(e, i == 0, out, why)
 		out.Name = e.name // already truncated by dropDuplicates

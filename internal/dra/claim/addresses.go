@@ -51,7 +51,8 @@ func needsAddresses(d record.Device) bool {
 func dropAddresses(body *record.Claim) {
 	body.PodName = ""
 	for i := range body.Devices {
-		body.Devices[i].Lease, body.Devices[i].Addressing = nil, record.Addressing{}
+		body.Devices[i].Lease = nil
+		body.Devices[i].Addressing = record.Addressing{}
 	}
 }
 
@@ -153,7 +154,8 @@ func (c *Claims) leaseAddresses(ctx context.Context, rec *journal.Record, body *
 	var requests []ipam.Request
 	for i, d := range body.Devices {
 		if needsAddresses(d) {
-			devices, requests = append(devices, &body.Devices[i]), append(requests, d.Lease.Request)
+			devices = append(devices, &body.Devices[i])
+			requests = append(requests, d.Lease.Request)
 		}
 	}
 	if len(requests) == 0 {

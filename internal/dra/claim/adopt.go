@@ -187,13 +187,19 @@ func readStatus(
 				errs = append(errs, fmt.Errorf("claim %s: %w", nameOf(body), err))
 				continue
 			}
-			d.Manager, d.Dev, d.Config, d.Saved, d.Pool = stored.Manager, stored.Dev, stored.Config, stored.Saved, cmp.Or(stored.Pool, pool)
+			d.Manager = stored.Manager
+			d.Dev = stored.Dev
+			d.Config = stored.Config
+			d.Saved = stored.Saved
+			d.Pool = cmp.Or(stored.Pool, pool)
 			d.Addressing = stored.Addressing
 			prepared := record.Prepared{Dev: d.Dev}
 			if n := e.NetworkData; n != nil {
-				prepared.IfName, prepared.MAC = n.InterfaceName, n.HardwareAddress
+				prepared.IfName = n.InterfaceName
+				prepared.MAC = n.HardwareAddress
 			}
-			body.Devices, all = append(body.Devices, d), append(all, prepared)
+			body.Devices = append(body.Devices, d)
+			all = append(all, prepared)
 		}
 	}
 	return body, all, errors.Join(errs...)

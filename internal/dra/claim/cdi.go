@@ -40,7 +40,8 @@ const (
 func (c *Claims) kubeletDevices(claim *resourceapi.ResourceClaim, driver string, l claimState) ([]kubeletplugin.Device, error) {
 	var devices []kubeletplugin.Device
 	spec := cdi.Spec{Version: cdiVersion, Kind: cdiKind}
-	env, required := c.environment(claim, l.body), false
+	env := c.environment(claim, l.body)
+	required := false
 	for _, r := range claim.Status.Allocation.Devices.Results {
 		if r.Driver != driver {
 			continue
@@ -91,7 +92,8 @@ func indexOfResult(devices []record.Device, r resourceapi.DeviceRequestAllocatio
 // of its request in the format of the SR-IOV device plugin.
 func (c *Claims) environment(claim *resourceapi.ResourceClaim, body record.Claim) [][]string {
 	claimName := cmp.Or(claim.Annotations[resourceapi.PodResourceClaimAnnotation], claim.Name)
-	env, addresses := make([][]string, len(body.Devices)), map[string][]string{}
+	env := make([][]string, len(body.Devices))
+	addresses := map[string][]string{}
 	// The scheduler's claim for extended resources serves all containers, with requests named
 	// container-N-request-M. Each container must see only its own devices.
 	key := func(i int, name string) string {

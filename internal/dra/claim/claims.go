@@ -209,7 +209,8 @@ func (c *Claims) acquire(ctx context.Context, uid types.UID) (*journal.Record, c
 	l, err := decodeState(rec.State(), c.cfg.Boot)
 	if err != nil {
 		// The checksums match but the content is invalid.
-		l, corrupt = claimState{}, &journal.CorruptError{Key: key, Reason: err.Error(), Path: c.records.QuarantineDir()}
+		l = claimState{}
+		corrupt = &journal.CorruptError{Key: key, Reason: err.Error(), Path: c.records.QuarantineDir()}
 		if err := rec.Quarantine(corrupt.Reason); err != nil {
 			return nil, claimState{}, errors.Join(err, rec.Close())
 		}

@@ -58,7 +58,8 @@ func (h *health) store(devices map[device.Key]deviceHealth) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	close(h.next)
-	h.devices, h.next = devices, make(chan struct{})
+	h.devices = devices
+	h.next = make(chan struct{})
 }
 
 // fault returns why a claim's device could not carry traffic at the last check, or "".

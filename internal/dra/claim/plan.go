@@ -101,7 +101,8 @@ func entryErrors(entries []configEntry, claim types.NamespacedName, results []re
 			const limit = 200
 			f := &Error{Claim: claim, Field: e.field, Value: string(e.raw[:min(len(e.raw), limit)]), Reason: "invalid parameters", Err: e.err}
 			if len(e.requests) > 0 {
-				f.Request, f.Device = results[i].Request, results[i].Device
+				f.Request = results[i].Request
+				f.Device = results[i].Device
 			}
 			errs = append(errs, f)
 		}
@@ -131,9 +132,13 @@ func plan(claim *resourceapi.ResourceClaim, v planInput) (claimPlan, error) {
 			errs = append(errs, err, checkConflict(mine, d.Request, v.uses))
 			continue
 		}
-		mine.ifName, mine.explicit, mine.vfio = v.name(dev.Manager(), dev, d.Config, nil), d.Config.PodIfName != "", d.Config.Driver != ""
+		mine.ifName = v.name(dev.Manager(), dev, d.Config, nil)
+		mine.explicit = d.Config.PodIfName != ""
+		mine.vfio = d.Config.Driver != ""
 		errs = append(errs, checkConflict(mine, d.Request, v.uses), checkGroup(mine, d.Request, dev, v), checkDuplicate(p.body.Devices, d, name))
-		p.body.Devices, p.devices, p.uses = append(p.body.Devices, d), append(p.devices, dev), append(p.uses, mine)
+		p.body.Devices = append(p.body.Devices, d)
+		p.devices = append(p.devices, dev)
+		p.uses = append(p.uses, mine)
 	}
 	return p, errors.Join(errs...)
 }
@@ -250,7 +255,8 @@ func checkDuplicate(devices []record.Device, d record.Device, claim types.Namesp
 		case other.Name == d.Name && other.ShareID == d.ShareID:
 			problem.Reason = "also allocated to request " + other.Request + " of the same claim"
 		case d.Config.PodIfName != "" && other.Config.PodIfName == d.Config.PodIfName:
-			problem.Field, problem.Value = "podIfName", d.Config.PodIfName
+			problem.Field = "podIfName"
+			problem.Value = d.Config.PodIfName
 			problem.Reason = "also used by request " + other.Request + " (device " + other.Name + ") of the same claim"
 		default:
 			continue

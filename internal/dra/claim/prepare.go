@@ -115,7 +115,8 @@ func sameDevices(body record.Claim, claim *resourceapi.ResourceClaim, driver str
 		return false
 	}
 	for i, r := range results {
-		d, share := body.Devices[i], ""
+		d := body.Devices[i]
+		share := ""
 		if r.ShareID != nil {
 			share = string(*r.ShareID)
 		}
@@ -170,12 +171,14 @@ func (c *Claims) inspect(p *claimPlan) error {
 			d.Saved, err = m.Inspect(p.devices[i], d.Config)
 		}
 		if err != nil {
-			problem.Reason, problem.Err = "cannot be prepared", err
+			problem.Reason = "cannot be prepared"
+			problem.Err = err
 			errs = append(errs, problem)
 			continue
 		}
 		name := c.podName(m.Type(), p.devices[i], d.Config, d.Saved)
-		problem.Field, problem.Value = "name in the pod", name
+		problem.Field = "name in the pod"
+		problem.Value = name
 		if other, twice := names[name]; twice && name != "" {
 			problem.Reason = "also used by device " + other + " of the same claim"
 			errs = append(errs, problem)

@@ -140,7 +140,8 @@ func (c *Claims) dropSuperseded(rec *journal.Record, l *claimState, held map[dev
 // remaining returns the state without the devices that have been freed.
 func remaining(l claimState) claimState {
 	left := l
-	left.body.Devices, left.prepared = nil, nil
+	left.body.Devices = nil
+	left.prepared = nil
 	for i, d := range l.body.Devices {
 		if l.touched[i] {
 			d.Dev = l.device(i)
@@ -153,7 +154,8 @@ func remaining(l claimState) claimState {
 // setUpAgain repeats the setup of a claim that the kubelet may consider prepared. After a reboot it
 // first records the devices' original state again.
 func (c *Claims) setUpAgain(ctx context.Context, rec *journal.Record, l claimState) (claimState, error) {
-	p, rebooted := claimPlan{body: l.body}, !l.sameBoot
+	p := claimPlan{body: l.body}
+	rebooted := !l.sameBoot
 	p.body.Kept = true
 	for i, d := range p.body.Devices {
 		_, dev, err := c.restore(d, d.Dev)
@@ -216,7 +218,8 @@ func (c *Claims) notReady(l claimState, err error) {
 
 // setUpLater makes Ready return reason until a background setUpAgain has succeeded.
 func (c *Claims) setUpLater(l claimState, reason error, after time.Duration) {
-	uid, queue := types.UID(l.body.UID), c.local
+	uid := types.UID(l.body.UID)
+	queue := c.local
 	if usesIPAM(l.body) {
 		queue = c.remote
 	}

@@ -69,7 +69,8 @@ func (r *reservations) plan(claim *resourceapi.ResourceClaim, v planInput, rows 
 func uses(c record.Claim) (all []deviceUse) {
 	for _, d := range c.Devices {
 		u := newDeviceUse(nameOf(c), types.UID(c.UID), podOf(c), d)
-		u.ifName, u.explicit = d.Config.PodIfName, d.Config.PodIfName != ""
+		u.ifName = d.Config.PodIfName
+		u.explicit = d.Config.PodIfName != ""
 		all = append(all, u)
 	}
 	return all

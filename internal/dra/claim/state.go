@@ -57,7 +57,8 @@ func decodeState(s journal.State, boot string) (claimState, error) {
 	if err := json.Unmarshal(intent.Body, &l.body); err != nil {
 		return l, fmt.Errorf("read the journal record of claim %s: %w", intent.Key, err)
 	}
-	l.phase, l.sameBoot = preparing, boot == "" || intent.Boot == "" || intent.Boot == boot
+	l.phase = preparing
+	l.sameBoot = boot == "" || intent.Boot == "" || intent.Boot == boot
 	for _, p := range s.Phases {
 		if err := l.add(p); err != nil {
 			return l, fmt.Errorf("read the journal record of claim %s: %w", intent.Key, err)
@@ -85,7 +86,8 @@ func (s *claimState) add(p journal.Phase) error {
 		if err := json.Unmarshal(p.Result, &prepared); err != nil {
 			return fmt.Errorf("device %d: %w", p.Item, err)
 		}
-		s.touched[p.Item], s.prepared[p.Item] = true, prepared
+		s.touched[p.Item] = true
+		s.prepared[p.Item] = prepared
 	case journal.Undoing:
 		s.releaseStart = cmp.Or(s.releaseStart, p.Time)
 		s.phase = releasing

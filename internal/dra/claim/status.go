@@ -98,12 +98,14 @@ next:
 		for i := range claim.Status.Devices {
 			if old := &claim.Status.Devices[i]; sameDevice(*old, e) {
 				if !equal(*old, e) {
-					*old, changed = e, true
+					*old = e
+					changed = true
 				}
 				continue next
 			}
 		}
-		claim.Status.Devices, changed = append(claim.Status.Devices, e), true
+		claim.Status.Devices = append(claim.Status.Devices, e)
+		changed = true
 	}
 	return changed
 }

@@ -68,7 +68,9 @@ func (c *Claims) putEntries(ctx context.Context, claim *resourceapi.ResourceClai
 		}
 		if fault := c.health.fault(claim.UID, device.Key{Pool: d.Pool, Name: d.Name, ShareID: d.ShareID}); fault != "" {
 			ready := &e.Conditions[0]
-			ready.Status, ready.Reason, ready.Message = metav1.ConditionFalse, reasonUnhealthy, fault
+			ready.Status = metav1.ConditionFalse
+			ready.Reason = reasonUnhealthy
+			ready.Message = fault
 		}
 		entries = append(entries, e)
 	}

@@ -53,7 +53,8 @@ func (c *Claims) passOn(ctx context.Context, uid, from, to types.UID, consumers 
 		if err := c.reset(ctx, l); err != nil {
 			return err
 		}
-		l.body.PodUIDs, l.body.Kept = []string{string(to)}, true
+		l.body.PodUIDs = []string{string(to)}
+		l.body.Kept = true
 		dropAddresses(&l.body) // a lease names its pod
 		if err := begin(rec, l.body, c.cfg.Boot); err != nil {
 			return err

@@ -102,7 +102,9 @@ func New(cfg Config) *Driver {
 
 // Connect adds the parts that themselves depend on the driver. Call it before Run.
 func (d *Driver) Connect(kinds []Kind, c claims, n nodeConfig) {
-	d.kinds, d.claims, d.nodeConfig = kinds, c, n
+	d.kinds = kinds
+	d.claims = c
+	d.nodeConfig = n
 }
 
 func (d *Driver) String() string { return "network driver" }
@@ -118,7 +120,9 @@ func (d *Driver) Configure(latest *v2alpha1.CiliumNetworkDriverNodeConfig) {
 		invalid = spec.ValidateFor(d.cfg.Node)
 	}
 	d.mu.Lock()
-	d.configured, d.latest, d.invalid = true, latest, invalid
+	d.configured = true
+	d.latest = latest
+	d.invalid = invalid
 	if invalid == nil {
 		d.active = spec
 	}

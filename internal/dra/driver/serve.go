@@ -286,7 +286,8 @@ func (d *Driver) prepared(devices iter.Seq[string]) bool {
 
 func (d *Driver) setElsewhere(s *session, elsewhere map[string]string) {
 	s.mu.Lock()
-	s.known, s.elsewhere = true, elsewhere
+	s.known = true
+	s.elsewhere = elsewhere
 	s.mu.Unlock()
 	d.wake.Raise()
 }

@@ -82,7 +82,9 @@ func (d *desiredSlices) set(resources resourceslice.DriverResources) {
 func (d *desiredSlices) missing(has []resourceapi.ResourceSlice) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	left, more, unshared := maps.Clone(d.devices), 0, map[string]bool{}
+	left := maps.Clone(d.devices)
+	more := 0
+	unshared := map[string]bool{}
 	for _, s := range has {
 		for _, dev := range s.Spec.Devices {
 			key := s.Spec.Pool.Name + "/" + dev.Name
@@ -126,11 +128,13 @@ func (d *Driver) verifySlices(ctx context.Context, driver string, a *desiredSlic
 	for {
 		select {
 		case <-a.changed:
-			again, backoff.Last = time.After(verifyDelay), 0
+			again = time.After(verifyDelay)
+			backoff.Last = 0
 			continue
 		case <-a.failed:
 			if again == nil { // repeated errors must not postpone a pending check
-				again, backoff.Last = time.After(verifyDelay), 0
+				again = time.After(verifyDelay)
+				backoff.Last = 0
 			}
 			continue
 		case <-again:

@@ -50,7 +50,8 @@ func conditions(v statusInput) []metav1.Condition {
 		ObservedGeneration: v.generation, Message: "the configuration is active",
 	}
 	if v.invalid != nil {
-		accepted.Status, accepted.Reason = metav1.ConditionFalse, ReasonInvalid
+		accepted.Status = metav1.ConditionFalse
+		accepted.Reason = ReasonInvalid
 		accepted.Message = "keeping the last valid configuration: " + v.invalid.Error()
 	}
 	ready := metav1.Condition{
@@ -58,7 +59,9 @@ func conditions(v statusInput) []metav1.Condition {
 		ObservedGeneration: v.generation, Message: "devices are published",
 	}
 	not := func(reason, message string) {
-		ready.Status, ready.Reason, ready.Message = metav1.ConditionFalse, reason, message
+		ready.Status = metav1.ConditionFalse
+		ready.Reason = reason
+		ready.Message = message
 	}
 	switch problems := v.list(); {
 	case v.recovering != nil:
@@ -108,7 +111,8 @@ func (d *Driver) writeStatus(ctx context.Context) {
 			now := conditions(v)
 			if of == nil || of.UID != config.UID || !equality.Semantic.DeepEqual(last, now) {
 				if err := d.nodeConfig.SetStatus(ctx, config, now); err == nil {
-					last, of = now, config
+					last = now
+					of = config
 					backoff.Reset()
 				} else {
 					pause := backoff.Next()

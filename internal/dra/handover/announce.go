@@ -101,7 +101,8 @@ func (h *Handover) probe(ctx context.Context, ns kernel.Namespace, link kernel.L
 	}
 	found, err := h.cfg.Kernel.Probe(ctx, ns, link.Name, addrs)
 	if len(found) > 0 {
-		conflict, remedy := ipam.Conflict{Address: found[0].Addr, MAC: found[0].MAC.String()}, "exclude it from network "+row.Config.IPAMNetwork+" and recreate the pod"
+		conflict := ipam.Conflict{Address: found[0].Addr, MAC: found[0].MAC.String()}
+		remedy := "exclude it from network " + row.Config.IPAMNetwork + " and recreate the pod"
 		return conflict.Mark(fmt.Errorf("%w; %s", conflict, remedy), remedy)
 	}
 	if err != nil {

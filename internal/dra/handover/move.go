@@ -67,7 +67,8 @@ func (h *Handover) resolveSalvaged(rec *journal.Record, s Sandbox, ns kernel.Nam
 	if old, err := bodyOf(rec.State()); !lost && (err != nil || old == nil || !old.Salvaged || old.Namespace != ns) {
 		return nil //nolint:nilerr // undo reports it
 	}
-	there, body := 0, record.Handover{PodUID: s.PodUID, SandboxID: s.ID, Namespace: ns, Salvaged: true}
+	there := 0
+	body := record.Handover{PodUID: s.PodUID, SandboxID: s.ID, Namespace: ns, Salvaged: true}
 	if _, finished := outstanding(rec.State(), &body); finished {
 		return nil
 	}

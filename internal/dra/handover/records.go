@@ -122,7 +122,8 @@ func (h *Handover) each(f func(journal.Key, journal.State, record.Handover) erro
 func (h *Handover) read(key journal.Key) (journal.State, *record.Handover, error) {
 	s, err := h.records.Read(key)
 	if corrupt, ok := errors.AsType[*journal.CorruptError](err); ok && len(corrupt.State.Intents) > 0 {
-		s, err = corrupt.State, nil
+		s = corrupt.State
+		err = nil
 		s.Phases = nil // the phases are incomplete, so assume that every link moved
 	}
 	if err != nil {

@@ -53,7 +53,8 @@ func Request(network, config string, device v2alpha1.DeviceConfig) (ipam.Request
 	}
 	var named struct{ Name string }
 	_ = json.Unmarshal([]byte(config), &named) // the name is optional
-	r.Network, r.CNIName = network, named.Name
+	r.Network = network
+	r.CNIName = named.Name
 	if r.CNIName == "" {
 		_, r.CNIName, _ = strings.Cut(network, "/")
 	}

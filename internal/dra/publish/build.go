@@ -90,7 +90,9 @@ func build(c Config, devices []device.Device, allocations []device.Allocation, b
 	}
 	assigned := pool.Assign(devices, allocations, c.Pools)
 	problems := assignmentProblems(assigned)
-	limits, held, unusable := newLimits(c.Driver), heldElsewhere(c, allocations), unavailable(devices, allocations)
+	limits := newLimits(c.Driver)
+	held := heldElsewhere(c, allocations)
+	unusable := unavailable(devices, allocations)
 	overlapping := overlaps(assigned.Pools, allocations)
 	for _, name := range slices.Sorted(maps.Keys(assigned.Pools)) {
 		slicePool := device.SlicePool(c.Node, name)
@@ -144,7 +146,8 @@ func (p *poolBuilder) devices(assigned []device.Device) []resourceapi.Device {
 			p.problem(Unavailable, name, "not advertised: "+why)
 			continue
 		}
-		of, manager := d.Attributes(), string(d.Manager())
+		of := d.Attributes()
+		manager := string(d.Manager())
 		own[AttributeManager] = resourceapi.DeviceAttribute{StringValue: &manager}
 		own[device.AttributeRDMA] = resourceapi.DeviceAttribute{BoolValue: cmp.Or(of[device.AttributeRDMA].BoolValue, new(false))}
 		if before, ok := p.before[name]; ok && isMerged(before, of, own) {
@@ -219,7 +222,8 @@ func assignmentProblems(a pool.Assignment) []Problem {
 	for _, w := range a.Withheld {
 		p := Problem{Kind: Ambiguous, Device: w.Device, Reason: fmt.Sprintf("%s: %q", w.Reason, w.Pools)}
 		if w.Reason == pool.Gone {
-			p.Kind, p.Pool = PoolGone, w.Pools[0]
+			p.Kind = PoolGone
+			p.Pool = w.Pools[0]
 			p.Reason = string(w.Reason)
 		}
 		problems = append(problems, p)

@@ -72,7 +72,8 @@ func (l limits) checkDevice(d resourceapi.Device) string {
 	for name, a := range d.Attributes {
 		values += max(1, len(a.IntValues)+len(a.BoolValues)+len(a.StringValues)+len(a.VersionValues))
 		if reason := l.checkAttribute(d, name, a); reason != "" && (why == "" || string(name) < worst) {
-			worst, why = string(name), reason
+			worst = string(name)
+			why = reason
 		}
 	}
 	switch {

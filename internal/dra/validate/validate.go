@@ -248,7 +248,8 @@ func (c *Cluster) device(claim *Claim, r Request, driver string) (Device, bool) 
 	for i, e := range slices.Concat(class.Config, claim.Config) {
 		named := i < len(class.Config) || slices.Contains(e.Requests, r.Name) || slices.Contains(e.Requests, main)
 		if e.Opaque.Driver == driver && (named || len(e.Requests) == 0) {
-			entries, d.Certain = append(entries, e.Opaque.Parameters), d.Certain || named
+			entries = append(entries, e.Opaque.Parameters)
+			d.Certain = d.Certain || named
 		}
 	}
 	var err error

@@ -126,7 +126,8 @@ func (p *pseudonyms) text(s string) string {
 	for i := 0; i < len(s); {
 		n, alias := p.matchAt(s, i)
 		if n == 0 {
-			n, alias = 1, s[i:i+1]
+			n = 1
+			alias = s[i : i+1]
 		}
 		out.WriteString(alias)
 		i += n
@@ -252,7 +253,8 @@ func ipv4Length(s string, sep byte) (int, netip.Addr) {
 	var b [4]byte
 	at := 0
 	for i := range b {
-		start, v := at, 0
+		start := at
+		v := 0
 		for at < len(s) && isDigit(s[at]) && at-start < 4 {
 			v = v*10 + int(s[at]-'0')
 			at++

@@ -121,7 +121,8 @@ func toJSON(text []byte) ([]byte, error) {
 
 // checkDepth rejects deep nesting, which is expensive to decode.
 func checkDepth(text []byte) error {
-	depth, quoted := 0, false
+	depth := 0
+	quoted := false
 	for i := 0; i < len(text); i++ {
 		switch c := text[i]; {
 		case quoted && c == '\\':
@@ -264,7 +265,8 @@ func (b *Bundle) Input() vmistatus.Input {
 		in.PodCache[name] = r
 	}
 	if b.Pod != nil {
-		in.Multus, in.NetworkStatus = vmistatus.ReportOf(b.VMI, b.Pod), vmistatus.AddressesOf(b.VMI, b.Pod)
+		in.Multus = vmistatus.ReportOf(b.VMI, b.Pod)
+		in.NetworkStatus = vmistatus.AddressesOf(b.VMI, b.Pod)
 	}
 	if !b.HasDomain() {
 		return in

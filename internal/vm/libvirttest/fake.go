@@ -187,13 +187,16 @@ func (f *Fake) Serve(c net.Conn) {
 		payload, status, ok := f.answer(field(1), field(3), request)
 		if field(1) == programRemote && field(3) == connectOpen {
 			if opened { // real libvirt rejects a second open too
-				payload, status = Failure(internalError, "connection is already open"), statusError
+				payload = Failure(internalError, "connection is already open")
+				status = statusError
 			}
 			opened = true
 		}
 		if timeout := f.commandTimeout(field(1), request); !ok && timeout > 0 {
 			<-time.After(timeout)
-			payload, status, ok = Failure(unresponsive, "Guest agent is not responding"), statusError, true
+			payload = Failure(unresponsive, "Guest agent is not responding")
+			status = statusError
+			ok = true
 		}
 		if !ok {
 			continue

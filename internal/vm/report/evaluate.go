@@ -46,7 +46,8 @@ func (r *Reporter) evaluate(vmi *v1.VirtualMachineInstance, pod Pod, w *trackedV
 	expected := v.interfaces
 	if r.cfg.Mode != Publish && in.Policy == vmistatus.PodAuthoritative {
 		// virt-handler writes the status, so evaluate it with virt-handler's policy.
-		in.Policy, in.Domain = vmistatus.FamilyMerge, v.source.Domain
+		in.Policy = vmistatus.FamilyMerge
+		in.Domain = v.source.Domain
 		expected = vmistatus.Merge(in).Interfaces
 	}
 	v.conflicts = snapshot.Conflicts(in.Interfaces, in.Previous, expected)
@@ -63,7 +64,8 @@ func (r *Reporter) input(vmi *v1.VirtualMachineInstance, pod Pod) vmistatus.Inpu
 		Policy: r.cfg.Policy, PodCache: map[string]vmistatus.PodRead{},
 	}
 	if p := pod.object(); p != nil {
-		in.Multus, in.NetworkStatus = vmistatus.ReportOf(vmi, p), vmistatus.AddressesOf(vmi, p)
+		in.Multus = vmistatus.ReportOf(vmi, p)
+		in.NetworkStatus = vmistatus.AddressesOf(vmi, p)
 	}
 	for _, i := range vmi.Spec.Domain.Devices.Interfaces {
 		read, err := r.cfg.Cache.Read(vmi.UID, i.Name)

@@ -92,7 +92,10 @@ func (w *writeLimiter) refused(now time.Time) {
 }
 
 func (w *writeLimiter) wrote(made string, value []vmistatus.Interface, now time.Time) {
-	w.at, w.version, w.last, w.refusals = now, made, value, 0
+	w.at = now
+	w.version = made
+	w.last = value
+	w.refusals = 0
 }
 
 // wait returns the delay before the VMI's status may be written.

@@ -147,7 +147,9 @@ func (l *Listener) Addresses() ([]string, error) {
 func (l *Listener) Inherit(addresses []string) (added bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	now, hasV4, hasV6 := time.Now(), len(l.v4) > 0, len(l.v6) > 0
+	now := time.Now()
+	hasV4 := len(l.v4) > 0
+	hasV6 := len(l.v6) > 0
 	for _, text := range slices.Backward(addresses) {
 		if addr, _ := netip.ParseAddr(text); addr.Is4() && !hasV4 || addr.Is6() && !hasV6 {
 			l.tableOf(addr).see(addr, now)

@@ -92,7 +92,8 @@ func (r *Reporter) dueChange(key string, vmi *v1.VirtualMachineInstance, w *trac
 // desiredReport returns a copy of old, which may be empty, updated from v.
 func desiredReport(vmi *v1.VirtualMachineInstance, v *evaluation, old *v1alpha1.VMINetworkReport) *v1alpha1.VMINetworkReport {
 	report := old.DeepCopy()
-	report.Namespace, report.Name = vmi.Namespace, vmi.Name
+	report.Namespace = vmi.Namespace
+	report.Name = vmi.Name
 	metav1.SetMetaDataLabel(&report.ObjectMeta, v1alpha1.NodeLabel, v.Node)
 	owner := metav1.NewControllerRef(vmi, v1.VirtualMachineInstanceGroupVersionKind)
 	owner.BlockOwnerDeletion = nil // setting it can require permission to update the VMI's finalizers
@@ -120,9 +121,11 @@ func readableCondition(vmi *v1.VirtualMachineInstance, v *evaluation) metav1.Con
 	c := metav1.Condition{Type: v1alpha1.ConditionReadable, Status: metav1.ConditionFalse, Reason: reasonUnreadable, Message: v.Fault}
 	switch {
 	case v.Fault == "":
-		c.Status, c.Reason = metav1.ConditionTrue, "DomainRead"
+		c.Status = metav1.ConditionTrue
+		c.Reason = "DomainRead"
 	case !vmi.IsRunning():
-		c.Reason, c.Message = "NotRunning", fmt.Sprintf("the VMI's phase is %s", vmi.Status.Phase)
+		c.Reason = "NotRunning"
+		c.Message = fmt.Sprintf("the VMI's phase is %s", vmi.Status.Phase)
 	case errors.Is(v.source.Err, errNoLauncher):
 		c.Reason = "NoLauncher"
 	}
@@ -133,9 +136,12 @@ func agreesCondition(m *snapshot.VM) metav1.Condition {
 	c := metav1.Condition{Type: v1alpha1.ConditionStatusAgrees, Status: metav1.ConditionTrue, Reason: "NoLastingDifference"}
 	switch {
 	case m.Fault != "":
-		c.Status, c.Reason = metav1.ConditionUnknown, "Unreadable"
+		c.Status = metav1.ConditionUnknown
+		c.Reason = "Unreadable"
 	case len(m.Differs) > 0:
-		c.Status, c.Reason, c.Message = metav1.ConditionFalse, reasonDiffers, m.Differs[0]
+		c.Status = metav1.ConditionFalse
+		c.Reason = reasonDiffers
+		c.Message = m.Differs[0]
 	}
 	return c
 }

@@ -116,7 +116,8 @@ func (r *Reporter) inheritObserved(vmi *v1.VirtualMachineInstance, w *trackedVM,
 // keepObserved copies the report's observed addresses to a VM that is unreadable, and so may not have
 // its listeners yet.
 func keepObserved(vmi *v1.VirtualMachineInstance, m *snapshot.VM, old *v1alpha1.VMINetworkReport) {
-	m.Interfaces, m.Warnings = slices.Clone(m.Interfaces), slices.Clone(m.Warnings)
+	m.Interfaces = slices.Clone(m.Interfaces)
+	m.Warnings = slices.Clone(m.Warnings)
 	for _, i := range m.Interfaces {
 		if len(i.Observed) == 0 {
 			m.Observe(i.Name, observedIn(old, vmi, i.Name, i.MAC), nil)

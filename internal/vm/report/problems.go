@@ -55,7 +55,8 @@ func (r *Reporter) currentProblems(vmi *v1.VirtualMachineInstance, v *evaluation
 			due:     now.Add(r.cfg.Times.Grace),
 		}}
 	}
-	found, due := problems{}, now.Add(r.lastingAfter)
+	found := problems{}
+	due := now.Add(r.lastingAfter)
 	if len(v.conflicts) > 0 {
 		found[problemKey{reason: reasonDiffers}] = problem{message: "status.interfaces does not match the running VM: " + strings.Join(v.conflicts, "; "), due: due}
 	}
@@ -75,7 +76,8 @@ func (r *Reporter) trackProblems(ctx context.Context, key string, vmi *v1.Virtua
 	defer r.mu.Unlock()
 	for k, p := range current {
 		if old, ok := w.problems[k]; ok {
-			p.due, p.lasting = old.due, old.lasting
+			p.due = old.due
+			p.lasting = old.lasting
 		}
 		switch {
 		case p.lasting:

@@ -146,7 +146,8 @@ func (r *Reporter) get(key string) *v1.VirtualMachineInstance {
 // reconcile starts or stops the VMI's watcher, then merges and writes its interfaces.
 func (r *Reporter) reconcile(ctx context.Context, key string, watchers *sync.WaitGroup) error {
 	vmi := r.get(key)
-	pod, ok := Pod{}, false
+	var pod Pod
+	var ok bool
 	if vmi != nil && !vmi.IsFinal() {
 		pod, ok = r.launcher(vmi)
 	}

@@ -55,11 +55,13 @@ func shrink(s *v1alpha1.ReportStatus) {
 	s.Interfaces = s.Interfaces[:min(len(s.Interfaces), maxInterfaces)]
 	if tooLarge() {
 		for i := range s.Interfaces {
-			s.Interfaces[i].Values, s.Interfaces[i].Rejected = nil, nil
+			s.Interfaces[i].Values = nil
+			s.Interfaces[i].Rejected = nil
 		}
 	}
 	if tooLarge() {
-		s.Warnings, s.Differences = []v1alpha1.Warning{notice}, s.Differences[:min(len(s.Differences), 1)]
+		s.Warnings = []v1alpha1.Warning{notice}
+		s.Differences = s.Differences[:min(len(s.Differences), 1)]
 	}
 	for len(s.Interfaces) > 0 && tooLarge() {
 		s.Interfaces = s.Interfaces[:len(s.Interfaces)/2]

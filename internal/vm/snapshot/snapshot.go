@@ -60,10 +60,14 @@ type Interface struct {
 // Compute merges in with the domain in s. It returns id with the result filled in, and the plain
 // status entries.
 func Compute(id VM, in vmistatus.Input, s source.Snapshot) (VM, []vmistatus.Interface) {
-	in.Domain, in.Explain = s.Domain, true
+	in.Domain = s.Domain
+	in.Explain = true
 	result := vmistatus.Merge(in)
 	m := id
-	m.State, m.Agent, m.Read, m.GuestRead = s.State.String(), agent(s), s.At, s.GuestAt
+	m.State = s.State.String()
+	m.Agent = agent(s)
+	m.Read = s.At
+	m.GuestRead = s.GuestAt
 	if s.Err != nil {
 		m.Fault = clip(s.Err.Error())
 	} else if s.Domain != nil && s.Domain.Err != nil {

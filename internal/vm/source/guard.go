@@ -204,7 +204,8 @@ func (g *guard) readPacket() ([]byte, error) {
 		return nil, err
 	}
 	field := func(i int) uint32 { return binary.BigEndian.Uint32(head[i*word:]) }
-	proc, kind := callOf(head[:]), field(4)
+	proc := callOf(head[:])
+	kind := field(4)
 	if maxSize := limit(proc, kind, field(6)); n > maxSize {
 		if proc.fromGuest() {
 			return g.skipOversized(head[:], n, maxSize)
@@ -262,7 +263,8 @@ func errorPacket(head []byte, text string) []byte {
 // handleEvent signals an event. It fails on a flood, which would otherwise use up the agent's CPU.
 func (g *guard) handleEvent() error {
 	if now := time.Now(); now.Sub(g.second) >= time.Second {
-		g.second, g.events = now, 0
+		g.second = now
+		g.events = 0
 	}
 	g.events++
 	if g.events > maxEvents {
@@ -276,7 +278,10 @@ func (g *guard) handleEvent() error {
 // the request, and decodes any packet with an event's procedure number as that event.
 func (g *guard) check(packet []byte) ([]byte, error) {
 	field := func(i int) uint32 { return binary.BigEndian.Uint32(packet[i*word:]) }
-	proc, kind, serial, status := callOf(packet), field(4), int32(field(5)), field(6)
+	proc := callOf(packet)
+	kind := field(4)
+	serial := int32(field(5))
+	status := field(6)
 	payload := packet[headerSize:]
 	sent, asked := g.lastRequest()
 	s, known := replyShape(proc.program, proc.procedure)

@@ -50,7 +50,8 @@ func (p *Processes) inPod(pod string) ([]int, error) {
 		if err != nil {
 			return nil, err
 		}
-		p.at, p.byPod = time.Now(), byPod
+		p.at = time.Now()
+		p.byPod = byPod
 	}
 	return slices.Clone(p.byPod[pod]), nil
 }

@@ -72,9 +72,11 @@ func (c *Conn) readDomain(ctx context.Context, d Domain, before Snapshot, now ti
 	case s.State != Running || s.Domain.Channel == channelDisconnected:
 		s.Domain.Agent = vmistatus.AgentDisconnected // Watcher applies the grace period
 	case s.Domain.Channel == channelConnected || s.Domain.Err != nil:
-		s.guestPending, s.Domain.Agent = true, vmistatus.AgentSilent
+		s.guestPending = true
+		s.Domain.Agent = vmistatus.AgentSilent
 		if before.Domain != nil && before.Domain.Agent != vmistatus.AgentUnknown {
-			s.Domain.Agent, s.Domain.GuestErr = before.Domain.Agent, before.Domain.GuestErr
+			s.Domain.Agent = before.Domain.Agent
+			s.Domain.GuestErr = before.Domain.GuestErr
 		}
 	} // otherwise the domain has no guest agent channel
 	return s, nil
@@ -84,12 +86,16 @@ func (c *Conn) readDomain(ctx context.Context, d Domain, before Snapshot, now ti
 func (s Snapshot) withGuest(guest []vmistatus.GuestInterface, err error) Snapshot {
 	domain := *s.Domain // copy, because s.Domain is already published
 	domain.GuestErr = err
-	s.Domain, s.guestPending, s.Asked = &domain, false, s.At
+	s.Domain = &domain
+	s.guestPending = false
+	s.Asked = s.At
 	if err != nil {
 		domain.Agent = vmistatus.AgentSilent
 		return s
 	}
-	domain.Guest, domain.Agent, s.GuestAt = guest, vmistatus.AgentConnected, s.At
+	domain.Guest = guest
+	domain.Agent = vmistatus.AgentConnected
+	s.GuestAt = s.At
 	return s
 }
 
@@ -110,7 +116,8 @@ func (s Snapshot) withError(err error) Snapshot {
 		return s
 	}
 	d := *s.Domain
-	d.Err, d.Agent = err, vmistatus.AgentSilent
+	d.Err = err
+	d.Agent = vmistatus.AgentSilent
 	s.Domain = &d
 	return s
 }

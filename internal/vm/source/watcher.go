@@ -246,7 +246,9 @@ func (w *Watcher) poll(ctx context.Context, c *Conn) (time.Duration, error) {
 	}
 	w.publish(s)
 	if !s.guestPending { // the guest agent may restart before the next call, so reset its backoff
-		w.agentBackoff, w.agentRetryAt, w.waitingSince = 0, time.Time{}, time.Time{}
+		w.agentBackoff = 0
+		w.agentRetryAt = time.Time{}
+		w.waitingSince = time.Time{}
 		return w.times.Slow, nil
 	}
 	if left := time.Until(w.agentRetryAt); left > 0 {

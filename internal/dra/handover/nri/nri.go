@@ -83,7 +83,8 @@ type Plugin struct {
 
 // New returns a Plugin that does nothing until Run.
 func New(cfg Config) *Plugin {
-	cfg.Pause, cfg.Backoff = cmp.Or(cfg.Pause, pause), cmp.Or(cfg.Backoff, firstBackoff)
+	cfg.Pause = cmp.Or(cfg.Pause, pause)
+	cfg.Backoff = cmp.Or(cfg.Backoff, firstBackoff)
 	if cfg.OnMissingDevice == nil {
 		cfg.OnMissingDevice = func(string, string, string, error) {}
 	}
@@ -97,7 +98,8 @@ func (p *Plugin) String() string { return "NRI plugin " + p.cfg.Name }
 
 // Run stays connected until ctx is done, then waits for work that hooks started.
 func (p *Plugin) Run(ctx context.Context) error {
-	p.background, p.stopping = context.WithoutCancel(ctx), ctx.Done()
+	p.background = context.WithoutCancel(ctx)
+	p.stopping = ctx.Done()
 	defer p.workers.Wait()
 	reported := ""
 	for ctx.Err() == nil {

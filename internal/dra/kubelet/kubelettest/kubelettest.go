@@ -119,7 +119,8 @@ func (k *Kubelet) register(ctx context.Context, path string) {
 		return
 	}
 	k.mu.Lock()
-	old, refuse := k.seen[path], k.refuse
+	old := k.seen[path]
+	refuse := k.refuse
 	k.mu.Unlock()
 	if old != nil && os.SameFile(old, info) && old.ModTime().Equal(info.ModTime()) {
 		return

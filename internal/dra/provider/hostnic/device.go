@@ -53,7 +53,8 @@ func (d Device) Attributes() device.Attributes {
 		"vendor": {StringValue: &d.Vendor}, "deviceID": {StringValue: &d.DeviceID},
 	}
 	if a, err := deviceattribute.GetPCIBusIDAttribute(string(d.Addr)); err == nil {
-		all[a.Name], all[device.AttributeDeviceID] = a.Value, a.Value
+		all[a.Name] = a.Value
+		all[device.AttributeDeviceID] = a.Value
 		d.AddTo(all)
 	}
 	return all

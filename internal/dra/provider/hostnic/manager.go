@@ -122,7 +122,11 @@ func (m *Manager) usable(name string, links []kernel.Link) (d Device, link kerne
 func newDevice(link kernel.Link, f kernel.Function, links []kernel.Link) Device {
 	d := Device{IfName: link.Name, Parent: link.Parent, PermMAC: link.PermMAC.String(), Topology: device.Topology{NUMANode: -1}}
 	if f.Addr != "" {
-		d.Addr, d.Driver, d.Vendor, d.DeviceID, d.Topology = f.Addr, f.Driver, f.Vendor, f.Device, device.TopologyOf(f)
+		d.Addr = f.Addr
+		d.Driver = f.Driver
+		d.Vendor = f.Vendor
+		d.DeviceID = f.Device
+		d.Topology = device.TopologyOf(f)
 	}
 	if device.OverwritesPermMAC(f.Driver) || slices.ContainsFunc(links, func(l kernel.Link) bool { return l.Index != link.Index && d.is(l) }) {
 		d.PermMAC = ""

@@ -123,8 +123,12 @@ func (m *Manager) describe(info kernel.RDMAInfo) Device {
 	}
 	if f, err := m.kernel.Function(info.PCI); err == nil {
 		pf, _ := m.kernel.Function(f.PF) //nolint:errcheck // only a VF has one
-		d.Driver, d.Vendor, d.DeviceID, d.Topology = f.Driver, f.Vendor, f.Device, device.TopologyOf(f)
-		d.IfName, d.PFName = cmp.Or(d.IfName, cmp.Or(f.Netdevs...)), cmp.Or(pf.Netdevs...)
+		d.Driver = f.Driver
+		d.Vendor = f.Vendor
+		d.DeviceID = f.Device
+		d.Topology = device.TopologyOf(f)
+		d.IfName = cmp.Or(d.IfName, cmp.Or(f.Netdevs...))
+		d.PFName = cmp.Or(pf.Netdevs...)
 	}
 	d.RDMA = true
 	return d

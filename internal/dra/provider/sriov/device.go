@@ -99,7 +99,8 @@ func (d Device) Matches(filter *v2alpha1.DeviceFilter) bool {
 		return false
 	}
 	if d.origin != (origin{}) {
-		d.Driver, d.KernelIfaceName = d.origin.driver, d.origin.ifName
+		d.Driver = d.origin.driver
+		d.KernelIfaceName = d.origin.ifName
 	}
 	return device.Passes(filter.IfNames, d.KernelIfaceName) &&
 		device.Passes(filter.PFNames, d.PFName) &&
