@@ -123,7 +123,8 @@ func (m *merger) lintMACs(entries []entry, macs []hwaddr) {
 			continue
 		}
 		if j := owner(entries, macs, macs[i]); j >= 0 && len(entries[j].guest) == 0 {
-			m.warn(UnmatchedNIC, entries[i].name, "the guest has no interface with the MAC of %s; check the guest's NIC driver and MAC settings", m.label(&entries[i]))
+			m.warn(UnmatchedNIC, entries[i].name, "the guest has no interface with the MAC of %s; check the guest's NIC driver and MAC settings",
+				m.label(&entries[i]))
 		}
 	}
 	for i := range macs {
@@ -131,7 +132,8 @@ func (m *merger) lintMACs(entries []entry, macs []hwaddr) {
 			continue
 		}
 		if j := slices.Index(macs[:i], macs[i]); j >= 0 {
-			m.warn(SharedMAC, entries[i].name, "%s has the same MAC as %s, so guest interfaces are matched by order; give each its own MAC", m.label(&entries[i]), m.label(&entries[j]))
+			m.warn(SharedMAC, entries[i].name, "%s has the same MAC as %s, so guest interfaces are matched by order; give each its own MAC",
+				m.label(&entries[i]), m.label(&entries[j]))
 		}
 	}
 }

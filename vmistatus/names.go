@@ -40,7 +40,8 @@ func (r Rule) words() [2]string {
 		{"pod-alone", "the guest does not report the interface, so the pod's addresses are used"},
 		{"pod-authoritative", "with policy pod-authoritative: the pod has an address, so the guest's are ignored"},
 		{"guest-alone", "with policy pod-authoritative: the pod has no address, so the guest's are used"},
-		{"guest-not-asked", "with policy pod-authoritative: guest addresses are ignored for masquerade, when the pod cache is unreadable, and for a guest-only interface at index 0"},
+		{"guest-not-asked", "with policy pod-authoritative: guest addresses are ignored for masquerade, " +
+			"when the pod cache is unreadable, and for a guest-only interface at index 0"},
 		{"link-local-behind-masquerade", "link-local addresses are unreachable behind masquerade"},
 		{"not-an-address", "the address is malformed, loopback, unspecified or multicast"},
 		{"later-record", "another guest interface with the same MAC provides the name"},

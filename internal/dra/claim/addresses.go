@@ -197,7 +197,8 @@ func (c *Claims) verifyAddresses(ctx context.Context, body *record.Claim) error 
 			if !errors.Is(err, lease.ErrInUse) {
 				return networkError(*body, d, err)
 			}
-			c.cfg.Log.WarnContext(ctx, "a claim's address was reassigned while the node was down; leasing another", "claim", nameOf(*body).String(), "error", err)
+			c.cfg.Log.WarnContext(ctx, "a claim's address was reassigned while the node was down; leasing another",
+				"claim", nameOf(*body).String(), "error", err)
 		}
 		body.Devices[i].Addressing = record.Addressing{}
 	}

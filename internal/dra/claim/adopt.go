@@ -69,7 +69,8 @@ func (c *Claims) syncClaims(ctx context.Context, driver string) error {
 		known[claim.UID] = true
 		if problem := c.adopt(ctx, claim, driver, pods); problem != nil {
 			name := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
-			c.cfg.Log.Warn("cannot take over a claim that another driver prepared; skipping it", "claim", name.String(), "claim_uid", claim.UID, "error", problem)
+			c.cfg.Log.Warn("cannot take over a claim that another driver prepared; skipping it",
+				"claim", name.String(), "claim_uid", claim.UID, "error", problem)
 			c.event(name, claim.UID, corev1.EventTypeWarning, "NotRecovered", problem.Error())
 			if errors.Is(problem, errNoRecord) {
 				later = append(later, problem)
@@ -146,7 +147,8 @@ func (c *Claims) AdoptAbandoned(claim *resourceapi.ResourceClaim, driver string)
 			return nil
 		}
 		if err := c.recordAdopted(ctx, rec, body, prepared); err != nil {
-			c.cfg.Log.WarnContext(ctx, "cannot take over a claim that another driver prepared; skipping it", "claim", nameOf(body).String(), "claim_uid", body.UID, "error", err)
+			c.cfg.Log.WarnContext(ctx, "cannot take over a claim that another driver prepared; skipping it",
+				"claim", nameOf(body).String(), "claim_uid", body.UID, "error", err)
 		}
 		return nil
 	})
@@ -407,7 +409,8 @@ func (c *Claims) adoptForRelease(ctx context.Context, name types.NamespacedName,
 		err = c.recordForRelease(ctx, claim, driver)
 	}
 	if err != nil && !apierrors.IsNotFound(err) {
-		c.cfg.Log.WarnContext(ctx, "cannot reset the devices of a released claim that Weft has no record of; check their VLAN, MAC and driver, because this is not retried", "claim", name.String(), "claim_uid", uid, "error", err)
+		c.cfg.Log.WarnContext(ctx, "cannot reset the devices of a released claim that Weft has no record of; "+
+			"check their VLAN, MAC and driver, because this is not retried", "claim", name.String(), "claim_uid", uid, "error", err)
 	}
 }
 

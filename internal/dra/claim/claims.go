@@ -224,7 +224,8 @@ func (c *Claims) acquire(ctx context.Context, uid types.UID) (*journal.Record, c
 // reportCorrupt logs a corrupt record, and emits an event if the claim is known.
 func (c *Claims) reportCorrupt(corrupt *journal.CorruptError, l claimState) {
 	known := l.phase != none
-	c.cfg.Log.Error("claim record is corrupt; moved it to quarantine", "claim_uid", corrupt.Key, "file", corrupt.Path, "reason", corrupt.Reason, "intent_known", known)
+	c.cfg.Log.Error("claim record is corrupt; moved it to quarantine",
+		"claim_uid", corrupt.Key, "file", corrupt.Path, "reason", corrupt.Reason, "intent_known", known)
 	if known {
 		c.event(nameOf(l.body), types.UID(l.body.UID), corev1.EventTypeWarning, "RecordCorrupt",
 			"Moved the corrupt claim record to "+corrupt.Path+"; using the device list recovered from it.")

@@ -195,7 +195,8 @@ func (c *Claims) reportHealth(ctx context.Context, state deviceHealth) {
 	row := state.row
 	typ, reason, text := state.event()
 	message := fmt.Sprintf("Device %s of claim %s %s", row.DeviceName, row.Claim, text)
-	c.cfg.Log.InfoContext(ctx, "the health of a prepared device changed", "claim", row.Claim.String(), "device", row.DeviceName, "reason", reason, "error", state.fault)
+	c.cfg.Log.InfoContext(ctx, "the health of a prepared device changed",
+		"claim", row.Claim.String(), "device", row.DeviceName, "reason", reason, "error", state.fault)
 	c.writeLater(row.Claim, row.ClaimUID, 0)
 	c.remote.add("health "+row.DeviceName+row.ShareID, 0, func(ctx context.Context) error {
 		claim, err := c.cfg.API.Claim(ctx, row.Claim) // for the names of its pods

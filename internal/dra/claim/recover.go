@@ -124,7 +124,8 @@ func (c *Claims) dropSuperseded(rec *journal.Record, l *claimState, held map[dev
 			continue
 		}
 		if newer, ok := held[what]; ok && newer != key {
-			c.cfg.Log.Warn("device now belongs to another claim; removing it from the old record", "claim", nameOf(l.body).String(), "device", d.Name, "holder_uid", newer)
+			c.cfg.Log.Warn("device now belongs to another claim; removing it from the old record",
+				"claim", nameOf(l.body).String(), "device", d.Name, "holder_uid", newer)
 			if err := record.AppendOnce(rec, journal.Phase{Phase: journal.Undone, Item: i}); err != nil {
 				return err
 			}

@@ -29,7 +29,8 @@ func (c *Claims) PassOn(name types.NamespacedName, uid, from, to types.UID) {
 			err = c.passOn(ctx, uid, from, to, pods...)
 		}
 		if err != nil {
-			c.cfg.Log.WarnContext(ctx, "cannot transfer shared claim to the next pod; retrying", "claim", name.String(), "claim_uid", uid, "pod_uid", to, "error", err)
+			c.cfg.Log.WarnContext(ctx, "cannot transfer shared claim to the next pod; retrying",
+				"claim", name.String(), "claim_uid", uid, "pod_uid", to, "error", err)
 		}
 		return err
 	})

@@ -270,7 +270,8 @@ func (d *Driver) watchForeignAllocations(ctx context.Context, s *session, log *s
 		}
 		elsewhere = left
 		d.setElsewhere(s, left)
-		log.Info("publishing devices whose claims from the previous DRA driver were deleted; the field left lists the devices that are still allocated", "left", left)
+		log.Info("publishing devices whose claims from the previous DRA driver were deleted; the field left lists the devices that are still allocated",
+			"left", left)
 	}
 }
 

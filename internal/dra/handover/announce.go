@@ -42,7 +42,8 @@ func (h *Handover) announce(ns kernel.Namespace, name string) {
 			case errors.Is(err, fs.ErrNotExist): // the sandbox has stopped
 				return
 			case !errors.Is(err, kernel.ErrNotForwarding) || time.Now().After(deadline):
-				h.cfg.Log.Warn("cannot announce a claimed interface's addresses; neighbours may keep an old MAC for a minute", "netns", ns.Path, "interface", name, "error", err)
+				h.cfg.Log.Warn("cannot announce a claimed interface's addresses; neighbours may keep an old MAC for a minute",
+					"netns", ns.Path, "interface", name, "error", err)
 				return
 			}
 			if !wake.Pause(h.open, pause) {
@@ -55,7 +56,8 @@ func (h *Handover) announce(ns kernel.Namespace, name string) {
 // silence keeps a migration's target pod from answering for the VM until the VM has arrived.
 func (h *Handover) silence(ctx context.Context, ns kernel.Namespace, name string, row device.Allocation) {
 	if err := h.cfg.Kernel.SetSilent(ns, name, true); err != nil {
-		h.cfg.Log.WarnContext(ctx, "cannot silence a claimed interface of a migration's target pod; it may interrupt the VM's connections", "claim", row.Claim.String(), "error", err)
+		h.cfg.Log.WarnContext(ctx, "cannot silence a claimed interface of a migration's target pod; it may interrupt the VM's connections",
+			"claim", row.Claim.String(), "error", err)
 	}
 	h.unsilence(ns, name, string(row.PodUID))
 }

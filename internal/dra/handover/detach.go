@@ -222,7 +222,8 @@ func (h *Handover) await(ctx context.Context, m device.Manager, dev device.Devic
 		case errors.Is(err, fs.ErrNotExist), err == nil && device.Linkless(f.Driver):
 			return link, kernel.ErrNoLink
 		case time.Now().After(deadline):
-			return link, fmt.Errorf("link of %s is neither in its pod nor on the host; stop any process that holds the pod's network namespace, or rebind the device's driver", l.PCI)
+			return link, fmt.Errorf("link of %s is neither in its pod nor on the host; "+
+				"stop any process that holds the pod's network namespace, or rebind the device's driver", l.PCI)
 		}
 		if !wake.Pause(ctx, returnPoll) {
 			return link, context.Cause(ctx)

@@ -278,7 +278,9 @@ func (h *Handover) Stopped(s Sandbox) error {
 }
 
 // moveLinks undoes an unfinished hand-over to the sandbox and makes a new one.
-func (h *Handover) moveLinks(ctx context.Context, rec *journal.Record, s Sandbox, ns kernel.Namespace, rows []device.Allocation) (given []AttachedLink, err error) {
+func (h *Handover) moveLinks(
+	ctx context.Context, rec *journal.Record, s Sandbox, ns kernel.Namespace, rows []device.Allocation,
+) (given []AttachedLink, err error) {
 	if _, err := h.undo(ctx, rec, nil); err != nil {
 		return nil, fmt.Errorf("undo an earlier hand-over to sandbox %s: %w", s.ID, err)
 	}

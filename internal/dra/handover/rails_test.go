@@ -130,7 +130,8 @@ func TestRailsInOneSubnetAnswerOnlyForTheirOwnAddress(t *testing.T) {
 		row.Addrs = own(rail)
 		row.Config.InterfaceSysctlIPv4 = sysctls.InterfaceSysctlIPv4
 	})
-	p.onPeer(t, "link add lan address 02:00:00:00:00:02 up type bridge mcast_snooping 0", "address add 10.1.0.1/24 dev lan", "address add fd01::1/64 dev lan nodad")
+	p.onPeer(t, "link add lan address 02:00:00:00:00:02 up type bridge mcast_snooping 0",
+		"address add 10.1.0.1/24 dev lan", "address add fd01::1/64 dev lan nodad")
 	for rail := range railCount {
 		p.onPeer(t, fmt.Sprintf("link set peer%d master lan", rail+1))
 	}

@@ -37,7 +37,8 @@ func (h *Handover) verify(ctx context.Context, rec *journal.Record, body record.
 	for _, row := range rows {
 		link, presence := h.ensurePresent(ctx, rec, body, row)
 		if presence.Err != nil {
-			errs = append(errs, fmt.Errorf("%w: device %s of pool %s is no longer in sandbox %s: %w", ErrLinkLeft, row.DeviceName, row.Pool, body.SandboxID, presence.Err))
+			errs = append(errs, fmt.Errorf("%w: device %s of pool %s is no longer in sandbox %s: %w",
+				ErrLinkLeft, row.DeviceName, row.Pool, body.SandboxID, presence.Err))
 			continue
 		}
 		given = append(given, attachedLink(row, link))

@@ -142,7 +142,8 @@ func (r *Registration) Run(ctx context.Context) error {
 		if degraded {
 			pause = r.cfg.Slow
 		}
-		r.log.Warn("the DRA network driver is not registered with the kubelet; retrying (if this persists, check networkDriver.kubeletDir)", "attempts", attempts, "next", pause, "error", err)
+		r.log.Warn("the DRA network driver is not registered with the kubelet; retrying (if this persists, check networkDriver.kubeletDir)",
+			"attempts", attempts, "next", pause, "error", err)
 		wake.Pause(ctx, pause)
 	}
 	return nil //nolint:nilerr // the attempts' errors were reported
@@ -204,7 +205,9 @@ func (r *Registration) start(serving context.Context, statuses chan<- *registera
 }
 
 // monitor waits for the kubelet's confirmation, then watches the sockets.
-func (r *Registration) monitor(ctx context.Context, helper *kubeletplugin.Helper, statuses <-chan *registerapi.RegistrationStatus, attempt int, publishing *sync.WaitGroup) (registered bool, err error) {
+func (r *Registration) monitor(
+	ctx context.Context, helper *kubeletplugin.Helper, statuses <-chan *registerapi.RegistrationStatus, attempt int, publishing *sync.WaitGroup,
+) (registered bool, err error) {
 	made, err := r.statSockets()
 	if err != nil {
 		return false, err

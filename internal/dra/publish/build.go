@@ -83,7 +83,9 @@ func Build(c Config, devices []device.Device, allocations []device.Allocation) (
 }
 
 // build is Build, reusing unchanged attributes from an earlier result for the same driver.
-func build(c Config, devices []device.Device, allocations []device.Allocation, before resourceslice.DriverResources) (resourceslice.DriverResources, []Problem) {
+func build(
+	c Config, devices []device.Device, allocations []device.Allocation, before resourceslice.DriverResources,
+) (resourceslice.DriverResources, []Problem) {
 	out := resourceslice.DriverResources{Pools: make(map[string]resourceslice.Pool, len(c.Pools))}
 	if reason := checkDriver(c.Driver, c.Node); reason != "" {
 		return out, []Problem{{Kind: DriverInvalid, Reason: reason}}
@@ -100,7 +102,10 @@ func build(c Config, devices []device.Device, allocations []device.Allocation, b
 			problems = append(problems, Problem{Kind: PoolInvalid, Pool: name, Reason: reason})
 			continue
 		}
-		p := poolBuilder{config: c, name: name, limits: limits, held: held, unusable: unusable, overlaps: overlapping, before: attributesOf(before.Pools[slicePool])}
+		p := poolBuilder{
+			config: c, name: name, limits: limits, held: held, unusable: unusable, overlaps: overlapping,
+			before: attributesOf(before.Pools[slicePool]),
+		}
 		out.Pools[slicePool] = resourceslice.Pool{Slices: split(p.devices(assigned.Pools[name]))}
 		problems = append(problems, p.problems...)
 	}
@@ -229,7 +234,10 @@ func assignmentProblems(a pool.Assignment) []Problem {
 		problems = append(problems, p)
 	}
 	for _, c := range a.Conflicts {
-		problems = append(problems, Problem{Kind: Conflict, Pool: c.Pool, Device: c.Device, Reason: fmt.Sprintf("it matches the filters of several pools: %q; make the filters disjoint", c.Pools)})
+		problems = append(problems, Problem{
+			Kind: Conflict, Pool: c.Pool, Device: c.Device,
+			Reason: fmt.Sprintf("it matches the filters of several pools: %q; make the filters disjoint", c.Pools),
+		})
 	}
 	return problems
 }
@@ -239,7 +247,8 @@ func poolAttributes(driver, name string) (own device.Attributes, reason string) 
 	own = device.Attributes{AttributePool: {StringValue: &name}}
 	resource := driver + "/" + name
 	if len(resource) > resourceapi.DeviceAttributeMaxValueLength {
-		return own, fmt.Sprintf("omitting attribute %s: %q is %d bytes, the limit is %d; shorten the pool name to use its devices from a NetworkAttachmentDefinition",
+		return own, fmt.Sprintf("omitting attribute %s: %q is %d bytes, the limit is %d; "+
+			"shorten the pool name to use its devices from a NetworkAttachmentDefinition",
 			AttributeResourceName, resource, len(resource), resourceapi.DeviceAttributeMaxValueLength)
 	}
 	own[AttributeResourceName] = resourceapi.DeviceAttribute{StringValue: &resource}

@@ -37,7 +37,8 @@ func config(object string, err error, node *v2alpha1.CiliumNetworkDriverNodeConf
 	for i, p := range node.Pools {
 		at := path.Child("pools").Index(i)
 		if p.Filter == nil {
-			found = append(found, rule.EmptyDevicePool.At(object, at.String(), "has no filter, so it is empty and not published; use filter: {} to select all devices"))
+			found = append(found,
+				rule.EmptyDevicePool.At(object, at.String(), "has no filter, so it is empty and not published; use filter: {} to select all devices"))
 			continue
 		}
 		for j, manager := range p.Filter.DeviceManagers {
@@ -53,7 +54,8 @@ func config(object string, err error, node *v2alpha1.CiliumNetworkDriverNodeConf
 			default:
 				why = "the device managers are sr-iov, host-nic, rdma and dummy"
 			}
-			found = append(found, rule.EmptyDevicePool.At(object, at.Child("filter", "deviceManagers").Index(j).String(), strconv.Quote(manager)+" matches no device; "+why))
+			found = append(found,
+				rule.EmptyDevicePool.At(object, at.Child("filter", "deviceManagers").Index(j).String(), strconv.Quote(manager)+" matches no device; "+why))
 		}
 	}
 	return found

@@ -128,7 +128,8 @@ func (c *Cluster) Check(claim *Claim) (found []rule.Finding) {
 		switch other, taken := named[name]; {
 		case name == "" || !d.Certain:
 		case d.Several:
-			report(rule.DuplicatePodIfName, "request %s asks for several devices, but podIfName %q can name only one; use one request per device, or remove podIfName", d.Request, name)
+			report(rule.DuplicatePodIfName,
+				"request %s asks for several devices, but podIfName %q can name only one; use one request per device, or remove podIfName", d.Request, name)
 		case taken && other.Index != d.Index:
 			report(rule.DuplicatePodIfName, "podIfName %q applies to both %s and %s; give each request its own config entry", name, other.Request, d.Request)
 		default:
@@ -162,7 +163,8 @@ func (c *Cluster) entry(claim *Claim, field string, raw []byte) (found []rule.Fi
 	}
 	network, ok := c.Network(namespace, name)
 	if !ok {
-		return []rule.Finding{rule.UncheckedInput.At(claim.Object(), field, "NetworkAttachmentDefinition "+namespace+"/"+name+" is not in the input, so it was not checked")}
+		return []rule.Finding{rule.UncheckedInput.At(claim.Object(), field,
+			"NetworkAttachmentDefinition "+namespace+"/"+name+" is not in the input, so it was not checked")}
 	}
 	if err := network.Rules.Admit(claim.Namespace); err != nil && claim.Kind != KindClass {
 		return []rule.Finding{rule.ForbiddenNetwork.At(claim.Object(), field, fmt.Sprintf("cannot use network %s/%s: %v", namespace, name, err))}

@@ -88,7 +88,8 @@ func followsIPLabel(before, sep string) bool {
 func (p *pseudonyms) hexIPv4(s string, i int) (n int, alias string) {
 	const size = 8
 	rest := s[i:]
-	if !atWordStart(s, i) || hexSpan(rest[:min(len(rest), size+1)], "") != size || len(rest) > size && isLetter(rest[size]) || len(rest) > size && continuesUUID(rest[size:]) {
+	if !atWordStart(s, i) || hexSpan(rest[:min(len(rest), size+1)], "") != size || len(rest) > size && isLetter(rest[size]) ||
+		len(rest) > size && continuesUUID(rest[size:]) {
 		return 0, ""
 	}
 	octets, err := hex.DecodeString(rest[:size])

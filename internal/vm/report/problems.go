@@ -58,7 +58,10 @@ func (r *Reporter) currentProblems(vmi *v1.VirtualMachineInstance, v *evaluation
 	found := problems{}
 	due := now.Add(r.lastingAfter)
 	if len(v.conflicts) > 0 {
-		found[problemKey{reason: reasonDiffers}] = problem{message: "status.interfaces does not match the running VM: " + strings.Join(v.conflicts, "; "), due: due}
+		found[problemKey{reason: reasonDiffers}] = problem{
+			message: "status.interfaces does not match the running VM: " + strings.Join(v.conflicts, "; "),
+			due:     due,
+		}
 	}
 	for _, w := range v.Problems() {
 		if v.source.State == source.Running {
@@ -88,7 +91,8 @@ func (r *Reporter) trackProblems(ctx context.Context, key string, vmi *v1.Virtua
 			r.queue.Add(key) // v was evaluated before this change
 			r.event(vmi, k.reason, p.message)
 			if k.reason == reasonUnreadable {
-				r.cfg.Log.WarnContext(ctx, "cannot read VM from libvirt; check the launcher pod, and that the agent has hostPID and SYS_PTRACE", "vmi", key, "error", v.Fault)
+				r.cfg.Log.WarnContext(ctx, "cannot read VM from libvirt; check the launcher pod, and that the agent has hostPID and SYS_PTRACE",
+					"vmi", key, "error", v.Fault)
 			}
 		}
 		current[k] = p

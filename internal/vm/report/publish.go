@@ -78,7 +78,11 @@ func (r *Reporter) patch(ctx context.Context, vmi *v1.VirtualMachineInstance, wa
 	if err != nil {
 		return "", fmt.Errorf("status.interfaces: %w", err)
 	}
-	body, err := json.Marshal([]rest.Op{{Op: "test", Path: "/metadata/uid", Value: vmi.UID}, {Op: "test", Path: path, Value: old}, {Op: "add", Path: path, Value: value}})
+	body, err := json.Marshal([]rest.Op{
+		{Op: "test", Path: "/metadata/uid", Value: vmi.UID},
+		{Op: "test", Path: path, Value: old},
+		{Op: "add", Path: path, Value: value},
+	})
 	if err != nil {
 		return "", err
 	}

@@ -92,7 +92,8 @@ func TestDRASelectorsOfTheManual(t *testing.T) {
 		}
 		t.Log(i, selector)
 		pod := fmt.Sprint("selector-", i)
-		request := "{name: a, exactly: {deviceClassName: any-device, allocationMode: All, adminAccess: true, selectors: [{cel: {expression: '" + selector + "'}}]}}"
+		request := "{name: a, exactly: {deviceClassName: any-device, allocationMode: All, adminAccess: true, " +
+			"selectors: [{cel: {expression: '" + selector + "'}}]}}"
 		lab.Apply(t, fmt.Sprintf(sharingPod, pod, "requests: ["+request+"]"), "--namespace="+ns)
 		bound(t, n.kube, ns, pod)
 	}

@@ -292,7 +292,8 @@ func (h hooks) detach(ctx context.Context, pod *api.PodSandbox) {
 	}
 	logError := func(err error) {
 		if err != nil {
-			p.cfg.Log.Warn("cannot return the pod's devices to the host; will retry", "pod_namespace", pod.GetNamespace(), "pod", pod.GetName(), "sandbox", pod.GetId(), "error", err)
+			p.cfg.Log.Warn("cannot return the pod's devices to the host; will retry",
+				"pod_namespace", pod.GetNamespace(), "pod", pod.GetName(), "sandbox", pod.GetId(), "error", err)
 		}
 	}
 	logError(p.withTimeout(ctx, func(ctx context.Context) error { return p.cfg.Handover.Detach(ctx, pod.GetId()) }, logError))
@@ -463,7 +464,8 @@ func (h hooks) reconcile(generation int, pod *api.PodSandbox, reported bool) (do
 func (h hooks) release(pod *api.PodSandbox) {
 	p := h.p
 	if err := p.cfg.Handover.Detach(p.background, pod.GetId()); err != nil {
-		p.cfg.Log.Warn("cannot return the pod's devices to the host; will retry", "pod_namespace", pod.GetNamespace(), "pod", pod.GetName(), "sandbox", pod.GetId(), "error", err)
+		p.cfg.Log.Warn("cannot return the pod's devices to the host; will retry",
+			"pod_namespace", pod.GetNamespace(), "pod", pod.GetName(), "sandbox", pod.GetId(), "error", err)
 	}
 }
 

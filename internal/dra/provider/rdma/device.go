@@ -81,7 +81,8 @@ func (d Device) Unavailable() string { return d.unavailable }
 // Check rejects every parameter.
 func (d Device) Check(config v2alpha1.DeviceConfig) error {
 	if config != (v2alpha1.DeviceConfig{}) {
-		return errors.New("a device of the manager rdma takes no parameters; limit the config entry to other requests, and get a link from a macvlan or ipvlan network")
+		return errors.New("a device of the manager rdma takes no parameters; " +
+			"limit the config entry to other requests, and get a link from a macvlan or ipvlan network")
 	}
 	return nil
 }
