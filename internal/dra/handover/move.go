@@ -201,7 +201,8 @@ func (h *Handover) finishMove(ctx context.Context, rec *journal.Record, ns kerne
 }
 
 // configure gives a link in the sandbox its RDMA device and the claim's settings. The kernel
-// discards addresses, routes and sysctls when the link leaves, so they need no undo.
+// discards addresses, routes and sysctls when the link leaves, so they need no undo. Rules
+// stay, but select a table that is then empty.
 func (h *Handover) configure(ctx context.Context, ns kernel.Namespace, link kernel.Link, row device.Allocation) error {
 	if rdma := device.RDMAOf(h.cfg.Managers[row.Manager], row.PreparedDevice, row.Saved); rdma.Name != "" {
 		if err := h.cfg.Kernel.MoveRDMA(rdma.Name, host(), ns); err != nil {

@@ -123,7 +123,7 @@ func (c *Claim) keepsApart(a, b Request) bool {
 	})
 }
 
-func (k Constraint) covers(r Request) bool {
+func (c Constraint) covers(r Request) bool {
 	main, _, _ := strings.Cut(r.Name, "/")
-	return len(k.Requests) == 0 || slices.Contains(k.Requests, r.Name) || slices.Contains(k.Requests, main)
+	return len(c.Requests) == 0 || slices.Contains(c.Requests, r.Name) || slices.Contains(c.Requests, main)
 }
