@@ -152,8 +152,8 @@ func TestDRASlicesAccepted(t *testing.T) {
 		full[resourceapi.QualifiedName(fmt.Sprint("a", i))] = text("x")
 	}
 	nearly := maps.Clone(full)
-	for _, name := range []resourceapi.QualifiedName{"a0", "a1", "a2", "a3"} {
-		delete(nearly, name) // leave room for the pool attributes
+	for _, name := range []resourceapi.QualifiedName{"a0", "a1", "a2", "a3", "a4"} {
+		delete(nearly, name) // leave room for the attributes of every device
 	}
 	devices := []device.Device{}
 	for name, attributes := range map[string]device.Attributes{

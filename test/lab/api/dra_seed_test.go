@@ -119,6 +119,7 @@ func seedAttributes(t *testing.T, n *draNode) {
 		"pfName": text("ens1f0"), "kernelIfName": text("ens1f0v0"), "resource.kubernetes.io/pciBusID": text("0000:03:10.0"),
 		"resource.kubernetes.io/pcieRoot": text("pci0000:00"), "vfID": {IntValue: new(int64(0))}, "pfPciAddress": text("0000:03:00.0"),
 		"k8s.cni.cncf.io/deviceID": text("0000:03:10.0"), "k8s.cni.cncf.io/resourceName": text(draDriver + "/sriov-pool"),
+		"rdma": {BoolValue: new(false)},
 	}
 	for _, d := range spec.Devices {
 		if d.Name == "0000-03-10-0" {
