@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/weftnet/weft/internal/host/kernel"
 )
@@ -112,6 +113,20 @@ func TestAgentThatCannotReplaceAWaiterWarns(t *testing.T) {
 	r.startReady() // the remedy
 	r.await("the VM to be reachable", r.answers)
 	r.awaitNoWaiter()
+}
+
+func TestExpiredSilenceRaisesNoWarning(t *testing.T) {
+	r := newTargetRig(t)
+	r.stop()
+	r.killWaiters()
+	if err := os.Chtimes(r.waiterFiles()[0], time.Time{}, time.Now().Add(-kernel.MaxSilence)); err != nil {
+		t.Fatal(err)
+	}
+	r.startIsolated()
+	r.awaitNoWaiter()
+	if n := r.count("VMCutOff"); n > 0 {
+		t.Errorf("got %d warnings, want none", n)
+	}
 }
 
 // KubeVirt's bridge binding renames the link, and gives its name to a placeholder.
