@@ -24,6 +24,7 @@ import (
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+	"github.com/weftnet/weft/internal/host/pci"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 )
 
@@ -32,7 +33,7 @@ type inMemory struct{ *kerneltest.Host }
 
 func (inMemory) Close() error { return nil }
 
-const pf kernel.PCIAddr = "0000:03:00.0"
+const pf pci.Addr = "0000:03:00.0"
 
 const (
 	podNetns   = "/run/netns/pod"

@@ -20,6 +20,7 @@ import (
 
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 var host kernel.Namespace
@@ -28,7 +29,7 @@ var host kernel.Namespace
 type nics struct {
 	*kernel.Host
 	t   *testing.T
-	pfs []kernel.PCIAddr
+	pfs []pci.Addr
 }
 
 // openNICs brings both NICs up and creates the given number of fresh VFs on the first.
@@ -68,7 +69,7 @@ func openNICs(t *testing.T, vfs int) *nics {
 }
 
 // link waits until a PCI function has a link in the host namespace.
-func (n *nics) link(addr kernel.PCIAddr) (l kernel.Link) {
+func (n *nics) link(addr pci.Addr) (l kernel.Link) {
 	n.t.Helper()
 	waitFor(n.t, "the link of "+string(addr), func() bool {
 		var err error
@@ -81,17 +82,17 @@ func (n *nics) link(addr kernel.PCIAddr) (l kernel.Link) {
 func (n *nics) pf(i int) string { return n.link(n.pfs[i]).Name }
 
 // vfs returns the first NIC's VFs, ordered by index.
-func (n *nics) vfs() []kernel.PCIAddr {
+func (n *nics) vfs() []pci.Addr {
 	n.t.Helper()
 	all, err := n.Functions()
 	must(n.t, err)
-	found := map[int]kernel.PCIAddr{}
+	found := map[int]pci.Addr{}
 	for _, f := range all {
 		if f.PF == n.pfs[0] {
 			found[f.VFID] = f.Addr
 		}
 	}
-	var addrs []kernel.PCIAddr
+	var addrs []pci.Addr
 	for _, id := range slices.Sorted(maps.Keys(found)) {
 		addrs = append(addrs, found[id])
 	}

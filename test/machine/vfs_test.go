@@ -7,7 +7,7 @@ import (
 	"maps"
 	"testing"
 
-	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // For each way of passing a device ID to host-device, the VF moves into the pod, carries traffic and
@@ -20,21 +20,21 @@ func TestVirtualFunctions(t *testing.T) {
 		return n.ipam("net-vf", "10.78.0.0/24", conf)
 	}
 	const resource = "example.com/vf"
-	for name, give := range map[string]func(n *node, i int, network string, vf kernel.PCIAddr) (selection string){
-		"pciBusID in the network's configuration": func(n *node, _ int, network string, vf kernel.PCIAddr) string {
+	for name, give := range map[string]func(n *node, i int, network string, vf pci.Addr) (selection string){
+		"pciBusID in the network's configuration": func(n *node, _ int, network string, vf pci.Addr) string {
 			n.nad(network, hostDevice(n, map[string]any{"pciBusID": vf}), "")
 			return network
 		},
-		"deviceID in the annotation, given in runtimeConfig": func(n *node, _ int, network string, vf kernel.PCIAddr) string {
+		"deviceID in the annotation, given in runtimeConfig": func(n *node, _ int, network string, vf pci.Addr) string {
 			n.nad(network, hostDevice(n, map[string]any{"capabilities": map[string]any{"deviceID": true}}), "")
 			return `[{"name":"` + network + `","deviceID":"` + string(vf) + `"}]`
 		},
-		"device of the kubelet, given in runtimeConfig": func(n *node, i int, network string, vf kernel.PCIAddr) string {
+		"device of the kubelet, given in runtimeConfig": func(n *node, i int, network string, vf pci.Addr) string {
 			n.nad(network, hostDevice(n, map[string]any{"capabilities": map[string]any{"deviceID": true}}), resource)
 			n.allocate(i, resource, vf)
 			return network
 		},
-		"device of the kubelet, given as pciBusID": func(n *node, i int, network string, vf kernel.PCIAddr) string {
+		"device of the kubelet, given as pciBusID": func(n *node, i int, network string, vf pci.Addr) string {
 			n.nad(network, hostDevice(n, nil), resource)
 			n.allocate(i, resource, vf)
 			return network
@@ -69,7 +69,7 @@ func TestVirtualFunctions(t *testing.T) {
 var podNames = []string{"a", "b"}
 
 // allocate records in the kubelet checkpoint that pod i owns vf, keeping the entries of earlier pods.
-func (n *node) allocate(i int, resource string, vf kernel.PCIAddr) {
+func (n *node) allocate(i int, resource string, vf pci.Addr) {
 	n.t.Helper()
 	n.devices = append(n.devices[:i:i], map[string]any{
 		"PodUID": "uid-" + podNames[i], "ContainerName": "c", "ResourceName": resource,

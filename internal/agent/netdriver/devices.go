@@ -14,7 +14,7 @@ import (
 
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/dra/device"
-	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 	"github.com/weftnet/weft/internal/wake"
 )
 
@@ -95,7 +95,7 @@ func (d *Driver) Claims() []debug.Claim {
 }
 
 // InUse reports whether a claim or a CNI attachment uses a VF, and which. sysfs does not show this.
-func (d *Driver) InUse(addr kernel.PCIAddr) (bool, string) {
+func (d *Driver) InUse(addr pci.Addr) (bool, string) {
 	if !wake.Closed(d.recovered) || !wake.Closed(d.records.Synced()) {
 		return true, "possibly a claim (the agent is still loading its records)"
 	}

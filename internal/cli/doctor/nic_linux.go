@@ -17,6 +17,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // NIC is the output of doctor --nic.
@@ -55,11 +56,11 @@ type NICVF struct {
 
 // nicReader is the part of the kernel API that DescribeNIC needs.
 type nicReader interface {
-	Functions() ([]kernel.Function, error)
-	LinkOf(ns kernel.Namespace, addr kernel.PCIAddr) (kernel.Link, error)
+	Functions() ([]pci.Function, error)
+	LinkOf(ns kernel.Namespace, addr pci.Addr) (kernel.Link, error)
 	Link(ns kernel.Namespace, name string) (kernel.Link, error)
-	VF(pf kernel.PCIAddr, vf int) (kernel.VF, error)
-	SwitchMode(pf kernel.PCIAddr) (string, error)
+	VF(pf pci.Addr, vf int) (kernel.VF, error)
+	SwitchMode(pf pci.Addr) (string, error)
 }
 
 // DescribeNIC describes the NIC behind an interface name or alternative name. Errors reading single
@@ -75,7 +76,7 @@ func DescribeNIC(host nicReader, sysfs, name string) (*NIC, error) {
 	functions, err := host.Functions()
 	n := &NIC{Interface: link.Name, PCIAddress: string(link.PCI), Kernel: release(), VFs: []NICVF{}, Problems: []string{}}
 	n.problem(err)
-	i := slices.IndexFunc(functions, func(f kernel.Function) bool { return f.Addr == link.PCI })
+	i := slices.IndexFunc(functions, func(f pci.Function) bool { return f.Addr == link.PCI })
 	if i < 0 {
 		return nil, errors.Join(fmt.Errorf("interface %s: its PCI device %s is not listed as a network device in %s", name, link.PCI, sysfs), err)
 	}
@@ -96,7 +97,7 @@ func (n *NIC) problem(err error) {
 	}
 }
 
-func (n *NIC) describe(f kernel.Function, host nicReader, sysfs string) {
+func (n *NIC) describe(f pci.Function, host nicReader, sysfs string) {
 	n.Vendor, n.Device, n.Driver, n.NUMANode, n.PCIeRoot = f.Vendor, f.Device, f.Driver, f.NUMANode, f.PCIeRoot
 	n.PF, n.TotalVFs, n.NumVFs, n.SwitchMode = string(f.PF), f.TotalVFs, f.NumVFs, "unknown"
 	if mode, err := host.SwitchMode(f.Addr); err == nil {
@@ -112,7 +113,7 @@ func (n *NIC) describe(f kernel.Function, host nicReader, sysfs string) {
 	}
 }
 
-func (n *NIC) vf(f kernel.Function, host nicReader) NICVF {
+func (n *NIC) vf(f pci.Function, host nicReader) NICVF {
 	vf := NICVF{ID: f.VFID, PCIAddress: string(f.Addr), Driver: f.Driver, IOMMUGroup: f.IOMMUGroup}
 	if link, err := host.LinkOf(kernel.Namespace{}, f.Addr); err == nil {
 		vf.Interface = link.Name

@@ -18,6 +18,7 @@ import (
 	"github.com/weftnet/weft/internal/cli/doctor"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // fakeNIC overrides the devlink switch mode.
@@ -27,11 +28,11 @@ type fakeNIC struct {
 	err  error
 }
 
-func (c fakeNIC) SwitchMode(kernel.PCIAddr) (string, error) { return c.mode, c.err }
+func (c fakeNIC) SwitchMode(pci.Addr) (string, error) { return c.mode, c.err }
 
 func newFakeNIC(t *testing.T) fakeNIC {
 	t.Helper()
-	const pf = kernel.PCIAddr("0000:03:00.0")
+	const pf = pci.Addr("0000:03:00.0")
 	m := kerneltest.NewHost()
 	m.AddPF(pf, "ens1f0", 8)
 	if err := m.SetNumVFs(pf, 2); err != nil {
@@ -45,7 +46,7 @@ func newFakeNIC(t *testing.T) fakeNIC {
 
 func TestDescribeNIC(t *testing.T) {
 	c, sysfs := newFakeNIC(t), t.TempDir()
-	c.ChangeFunction(kerneltest.VFAddr("0000:03:00.0", 0), func(f *kernel.Function) { f.IOMMUGroup = "17" })
+	c.ChangeFunction(kerneltest.VFAddr("0000:03:00.0", 0), func(f *pci.Function) { f.IOMMUGroup = "17" })
 	driver := filepath.Join(sysfs, "bus/pci/drivers", functionOf(t, c).Driver, "module")
 	if err := os.MkdirAll(driver, 0o755); err != nil {
 		t.Fatal(err)
@@ -84,7 +85,7 @@ func TestDescribeNIC(t *testing.T) {
 	}
 }
 
-func functionOf(t *testing.T, c fakeNIC) kernel.Function {
+func functionOf(t *testing.T, c fakeNIC) pci.Function {
 	t.Helper()
 	f, err := c.Function("0000:03:00.0")
 	if err != nil {

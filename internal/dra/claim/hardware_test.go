@@ -23,6 +23,7 @@ import (
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // misuseLink leaves an XDP program and tuning on the pod's net1, if it has one.
@@ -149,7 +150,7 @@ func TestWholePCINICHasTopologyAndRDMA(t *testing.T) {
 	const addr = "0000:81:00.0"
 	m := kerneltest.NewHost()
 	m.AddPF(addr, "eth1", 0)
-	m.ChangeFunction(addr, func(f *kernel.Function) { f.PCIeRoot, f.NUMANode, f.RDMA = "pci0000:80", 1, "mlx5_0" })
+	m.ChangeFunction(addr, func(f *pci.Function) { f.PCIeRoot, f.NUMANode, f.RDMA = "pci0000:80", 1, "mlx5_0" })
 	m.ChangeLink(host(), "eth1", func(l *kernel.Link) { l.Up = false })
 	m.ExclusiveRDMA()
 	w := newTestNode(t, m)
@@ -194,7 +195,7 @@ func iommuHost(t *testing.T, count int) *kerneltest.Host {
 	t.Helper()
 	m := kerneltest.NewHost()
 	m.AddPF(pf, "ens1f0", count)
-	m.ChangeFunction(pf, func(f *kernel.Function) { f.IOMMUGroup = "1" })
+	m.ChangeFunction(pf, func(f *pci.Function) { f.IOMMUGroup = "1" })
 	must(t, m.SetNumVFs(pf, count))
 	return m
 }

@@ -18,6 +18,7 @@ import (
 	"k8s.io/dynamic-resource-allocation/kubeletplugin"
 
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // watchedPod is a pod with a VF, on a node whose agent runs its background work.
@@ -88,7 +89,7 @@ func TestRecreatedVFReturnsToItsRunningPod(t *testing.T) {
 		must(t, p.kernel.SetNumVFs(pf, 0))
 		p.expectHealth("VF 0000:03:10.0 no longer exists")
 		must(t, p.kernel.SetNumVFs(pf, vfs))
-		p.kernel.ChangeFunction(vf0, func(f *kernel.Function) { f.RDMA = "mlx5_1" })
+		p.kernel.ChangeFunction(vf0, func(f *pci.Function) { f.RDMA = "mlx5_1" })
 		p.kernel.ChangeLink(host(), "ens1f0v0", func(l *kernel.Link) { l.MAC = net.HardwareAddr{2, 9, 9, 9, 9, 9} })
 		p.expectHealth("")
 		expect(t, "node", before, p.kernel.Snapshot())

@@ -25,15 +25,16 @@ import (
 	"github.com/weftnet/weft/internal/dra/state"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
-const pf kernel.PCIAddr = "0000:03:00.0"
+const pf pci.Addr = "0000:03:00.0"
 
 // noRecords is a no-op sriov.Provisioned; these tests do not create VFs.
 type noRecords struct{}
 
-func (noRecords) Created(kernel.PCIAddr) (int, error)  { return 0, nil }
-func (noRecords) SetCreated(kernel.PCIAddr, int) error { return nil }
+func (noRecords) Created(pci.Addr) (int, error)  { return 0, nil }
+func (noRecords) SetCreated(pci.Addr, int) error { return nil }
 
 // testNode runs the real managers and hand-over on a fake kernel.
 type testNode struct {
@@ -339,7 +340,7 @@ func TestVLANLostForGood(t *testing.T) {
 func TestVLANLostWithVFIO(t *testing.T) {
 	m := newHost(t)
 	addr := kerneltest.VFAddr(pf, 0)
-	m.ChangeFunction(addr, func(f *kernel.Function) { f.IOMMUGroup = "7" })
+	m.ChangeFunction(addr, func(f *pci.Function) { f.IOMMUGroup = "7" })
 	if err := errors.Join(m.Unbind(addr), m.Bind(addr, "vfio-pci")); err != nil {
 		t.Fatal(err)
 	}
@@ -407,7 +408,7 @@ func TestFreeWithFixedMAC(t *testing.T) {
 func freeWithFixedMAC(t *testing.T, vfDriver string, enforced bool) {
 	t.Helper()
 	m := newHost(t)
-	m.ChangeFunction(vf0, func(f *kernel.Function) { f.Driver = vfDriver })
+	m.ChangeFunction(vf0, func(f *pci.Function) { f.Driver = vfDriver })
 	before, err := m.LinkOf(kernel.Namespace{}, vf0)
 	if err != nil {
 		t.Fatal(err)
@@ -450,7 +451,7 @@ func TestFreeOfReboundVF(t *testing.T) {
 			if err := w.kernel.Unbind(addr); err != nil {
 				t.Fatal(err)
 			}
-			w.kernel.ChangeFunction(addr, func(f *kernel.Function) { f.Driver, f.IOMMUGroup = driver, "7" })
+			w.kernel.ChangeFunction(addr, func(f *pci.Function) { f.Driver, f.IOMMUGroup = driver, "7" })
 			w.kernel.DestroyNamespace(ns.Path)
 			if err := w.unprepare(t, claim); err != nil {
 				t.Fatal(err)
@@ -543,7 +544,7 @@ func TestVFsOfOneIOMMUGroup(t *testing.T) {
 	m := newHost(t)
 	for i, group := range []string{"7", "7", "8", "7"} {
 		addr := kerneltest.VFAddr(pf, i)
-		m.ChangeFunction(addr, func(f *kernel.Function) { f.IOMMUGroup = group })
+		m.ChangeFunction(addr, func(f *pci.Function) { f.IOMMUGroup = group })
 		if i == 3 {
 			continue // keeps its network driver
 		}

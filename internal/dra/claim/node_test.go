@@ -22,9 +22,10 @@ import (
 	"github.com/weftnet/weft/internal/dra/state"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
-const nodePF kernel.PCIAddr = "0000:03:00.0"
+const nodePF pci.Addr = "0000:03:00.0"
 
 // modelNode wires claims, hand-over and the SR-IOV manager to a fake kernel for the property test.
 type modelNode struct {

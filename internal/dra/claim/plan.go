@@ -17,7 +17,7 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/record"
-	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // claimPlan is the result of validating a claim without touching its devices.
@@ -35,15 +35,15 @@ type deviceUse struct {
 	device   string
 	share    string
 	manager  device.ManagerType
-	function kernel.PCIAddr
+	function pci.Addr
 	ifName   string // name in the pod; empty if unknown
 	explicit bool   // ifName is from podIfName, not the host name
 	vfio     bool   // the claim binds the device to vfio-pci
 }
 
 func newDeviceUse(claim types.NamespacedName, uid, pod types.UID, d record.Device) deviceUse {
-	var dev struct{ Addr kernel.PCIAddr } // see device.OnFunction
-	_ = json.Unmarshal(d.Dev, &dev)       // Dev is empty after a failed validation
+	var dev struct{ Addr pci.Addr } // see device.OnFunction
+	_ = json.Unmarshal(d.Dev, &dev) // Dev is empty after a failed validation
 	return deviceUse{claim: claim, uid: uid, pod: pod, device: d.Name, share: d.ShareID, manager: device.ManagerType(d.Manager), function: dev.Addr}
 }
 

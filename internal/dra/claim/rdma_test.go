@@ -21,13 +21,13 @@ import (
 	"github.com/weftnet/weft/internal/dra/handover"
 	"github.com/weftnet/weft/internal/dra/provider/rdma"
 	"github.com/weftnet/weft/internal/dra/publish"
-	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 const hcaName, vfRDMAName = "rdma-0000-81-00-0", "rdma-0000-03-10-0"
 
-func hca() kernel.RDMAInfo {
-	return kernel.RDMAInfo{Name: "mlx5_0", PCI: "0000:81:00.0", LinkLayer: "InfiniBand", PortState: kernel.PortActive, Verbs: "uverbs0", CM: true}
+func hca() pci.RDMAInfo {
+	return pci.RDMAInfo{Name: "mlx5_0", PCI: "0000:81:00.0", LinkLayer: "InfiniBand", PortState: pci.PortActive, Verbs: "uverbs0", CM: true}
 }
 
 func (tn *testNode) rdmaManager(log *slog.Logger) *rdma.Manager {
@@ -41,8 +41,8 @@ func newRDMANode(t *testing.T) *testNode {
 	t.Helper()
 	m := equippedHost(t)
 	m.AddPF(hca().PCI, "ib0", 0)
-	m.ChangeFunction(hca().PCI, func(f *kernel.Function) { f.Class, f.PCIeRoot, f.NUMANode = 0x020700, "pci0000:80", 1 })
-	m.SetRDMADevices(hca(), kernel.RDMAInfo{Name: "mlx5_1", PCI: vf0, LinkLayer: "Ethernet", PortState: kernel.PortActive, Verbs: "uverbs1"})
+	m.ChangeFunction(hca().PCI, func(f *pci.Function) { f.Class, f.PCIeRoot, f.NUMANode = 0x020700, "pci0000:80", 1 })
+	m.SetRDMADevices(hca(), pci.RDMAInfo{Name: "mlx5_1", PCI: vf0, LinkLayer: "Ethernet", PortState: pci.PortActive, Verbs: "uverbs1"})
 	return newTestNode(t, m)
 }
 
@@ -150,7 +150,7 @@ func TestRDMAHealthAndNodesFollowTheDevice(t *testing.T) {
 		p := &watchedPod{testNode: w, t: t, claimed: w.claimOf(1, hcaName, true)}
 		w.mustPrepare(t, p.claimed)
 		go w.Run(t.Context()) //nolint:errcheck // always nil
-		change := func(ready, node string, now ...kernel.RDMAInfo) {
+		change := func(ready, node string, now ...pci.RDMAInfo) {
 			t.Helper()
 			w.kernel.SetRDMADevices(now...)
 			wait(checkInterval)
@@ -221,12 +221,12 @@ func TestRenumberedNodesAskForARestart(t *testing.T) {
 	renumbered := hca()
 	renumbered.Verbs = "uverbs4"
 	for name, c := range map[string]struct {
-		steps   [][]kernel.RDMAInfo
+		steps   [][]pci.RDMAInfo
 		restart bool
 	}{
-		"after an outage":    {[][]kernel.RDMAInfo{nil, {renumbered}}, true},
-		"between two checks": {[][]kernel.RDMAInfo{{renumbered}}, true},
-		"the same number":    {[][]kernel.RDMAInfo{nil, {hca()}}, false},
+		"after an outage":    {[][]pci.RDMAInfo{nil, {renumbered}}, true},
+		"between two checks": {[][]pci.RDMAInfo{{renumbered}}, true},
+		"the same number":    {[][]pci.RDMAInfo{nil, {hca()}}, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newRDMANode(t)
@@ -246,9 +246,9 @@ func TestRenumberedNodesAskForARestart(t *testing.T) {
 }
 
 func TestSubnetManagerDeviceOfAFunctionIsSkipped(t *testing.T) {
-	smi := kernel.RDMAInfo{Name: "smi0", PCI: hca().PCI, LinkLayer: "InfiniBand", PortState: kernel.PortActive}
-	soft := kernel.RDMAInfo{Name: "rxe0", PCI: hca().PCI, Software: true, PortState: kernel.PortActive, Verbs: "uverbs1"}
-	for _, order := range [][]kernel.RDMAInfo{{hca(), soft, smi}, {soft, smi, hca()}} {
+	smi := pci.RDMAInfo{Name: "smi0", PCI: hca().PCI, LinkLayer: "InfiniBand", PortState: pci.PortActive}
+	soft := pci.RDMAInfo{Name: "rxe0", PCI: hca().PCI, Software: true, PortState: pci.PortActive, Verbs: "uverbs1"}
+	for _, order := range [][]pci.RDMAInfo{{hca(), soft, smi}, {soft, smi, hca()}} {
 		m := equippedHost(t)
 		m.SetRDMADevices(order...)
 		var got []string

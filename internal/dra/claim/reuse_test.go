@@ -15,6 +15,7 @@ import (
 
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // Linux omits a resetting VF from its PF's list, so reading and writing it both fail as if it did not exist.
@@ -82,7 +83,7 @@ func TestRDMADeviceAppearsAfterSetup(t *testing.T) {
 	w.kernel.ExclusiveRDMA()
 	c := w.claim(deviceName(0), "")
 	w.mustPrepare(t, c)
-	w.kernel.ChangeFunction(vf0, func(f *kernel.Function) { f.RDMA = "mlx5_1" })
+	w.kernel.ChangeFunction(vf0, func(f *pci.Function) { f.RDMA = "mlx5_1" })
 	must(t, w.attach(t, w.kernel.AddNamespace("/run/netns/s1")))
 	spec, _ := os.ReadFile(w.cdiPath(c.UID))
 	expectText(t, string(spec), "/dev/infiniband/uverbs0") // renumbered by the move

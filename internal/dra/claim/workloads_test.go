@@ -24,6 +24,7 @@ import (
 	"github.com/weftnet/weft/internal/dra/publish"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 var vf0 = kerneltest.VFAddr(pf, 0)
@@ -38,7 +39,7 @@ const (
 func equippedHost(t *testing.T) *kerneltest.Host {
 	t.Helper()
 	m := newHost(t)
-	m.ChangeFunction(vf0, func(f *kernel.Function) { f.IOMMUGroup, f.RDMA = "7", "mlx5_1" })
+	m.ChangeFunction(vf0, func(f *pci.Function) { f.IOMMUGroup, f.RDMA = "7", "mlx5_1" })
 	must(t, m.SetVF(pf, 0, kernel.VFChange{VLAN: new(77), QinQ: true}))
 	m.AddLink(host(), kernel.Link{Name: "eth1", Kind: "device", Parent: "virtio/virtio1", MAC: mac(1), MinMTU: 128, MaxMTU: 1500})
 	m.ChangeLink(host(), "ens1f0v0", func(l *kernel.Link) { l.MinMTU, l.MaxMTU = 68, 9216 })
@@ -257,7 +258,7 @@ func TestVFIOClaim(t *testing.T) {
 	expect(t, "nodes", []string{"/dev/vfio/vfio", "/dev/vfio/7", "/dev/vhost-net", "/dev/net/tun"}, nodes)
 
 	w.kernel, w.boot = equippedHost(t), "boot-2"
-	w.kernel.ChangeFunction(vf0, func(f *kernel.Function) { f.IOMMUGroup, f.NoIOMMU = "0", true })
+	w.kernel.ChangeFunction(vf0, func(f *pci.Function) { f.IOMMUGroup, f.NoIOMMU = "0", true })
 	before := w.kernel.Snapshot()
 	w.start(t)
 	expectText(t, w.kernel.Snapshot()["function "+string(vf0)], "vfio-pci")
@@ -310,7 +311,7 @@ func TestCDISpecFollowsRenumbering(t *testing.T) {
 	w := newTestNode(t, equippedHost(t))
 	c := w.claim(deviceName(0), `{"driver":"vfio-pci"}`)
 	w.mustPrepare(t, c)
-	w.kernel.ChangeFunction(vf0, func(f *kernel.Function) { f.IOMMUGroup = "8" })
+	w.kernel.ChangeFunction(vf0, func(f *pci.Function) { f.IOMMUGroup = "8" })
 	_, err := w.handover.Nodes(t.Context(), "uid-p1")
 	must(t, err)
 	spec, _ := os.ReadFile(w.cdiPath(c.UID))
@@ -325,7 +326,7 @@ func TestCDISpecFollowsRecreatedVFWithoutHandOver(t *testing.T) {
 		go w.Run(t.Context()) //nolint:errcheck // always nil
 		wait(time.Minute)
 		must(t, errors.Join(w.kernel.SetNumVFs(pf, 0), w.kernel.SetNumVFs(pf, vfs)))
-		w.kernel.ChangeFunction(vf0, func(f *kernel.Function) { f.IOMMUGroup = "8" })
+		w.kernel.ChangeFunction(vf0, func(f *pci.Function) { f.IOMMUGroup = "8" })
 		wait(time.Minute)
 		spec, _ := os.ReadFile(w.cdiPath(c.UID))
 		expectText(t, string(spec), "/dev/vfio/8")
@@ -339,7 +340,7 @@ func TestPassOnResetsTheDevice(t *testing.T) {
 	w.mustPrepare(t, c)
 	prepared := w.kernel.Snapshot()
 	must(t, w.kernel.SetVF(pf, 0, kernel.VFChange{MAC: mac(9)}))
-	w.kernel.ChangeFunction(vf0, func(f *kernel.Function) { f.IOMMUGroup = "8" })
+	w.kernel.ChangeFunction(vf0, func(f *pci.Function) { f.IOMMUGroup = "8" })
 	must(t, w.passOn(t.Context(), c.UID, "uid-p1", "uid-p2"))
 	expect(t, "host", prepared, w.kernel.Snapshot())
 	spec, _ := os.ReadFile(w.cdiPath(c.UID))

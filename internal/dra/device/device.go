@@ -14,6 +14,7 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // ManagerType is a device manager's name in pool filters.
@@ -67,11 +68,11 @@ type Grouped interface {
 // OnFunction is implemented by devices that can belong to a PCI function, which their JSON has under the key
 // Addr. Two managers can find the same function, but only one may give it to pods.
 type OnFunction interface {
-	Function() kernel.PCIAddr
+	Function() pci.Addr
 }
 
 // FunctionOf returns a device's PCI function, or "".
-func FunctionOf(dev Device) kernel.PCIAddr {
+func FunctionOf(dev Device) pci.Addr {
 	if d, ok := dev.(OnFunction); ok {
 		return d.Function()
 	}
@@ -168,15 +169,15 @@ type Rereader interface {
 
 // RDMAManager is a Manager whose links can have an RDMA device.
 type RDMAManager interface {
-	RDMA(dev Device, saved Saved) kernel.RDMADevice
+	RDMA(dev Device, saved Saved) pci.RDMADevice
 }
 
 // RDMAOf returns a prepared device's RDMA device, or the zero value.
-func RDMAOf(m Manager, dev Device, saved Saved) kernel.RDMADevice {
+func RDMAOf(m Manager, dev Device, saved Saved) pci.RDMADevice {
 	if r, ok := m.(RDMAManager); ok {
 		return r.RDMA(dev, saved)
 	}
-	return kernel.RDMADevice{}
+	return pci.RDMADevice{}
 }
 
 // ErrFreed means that a pod has ended and its claims are being, or have been, unprepared.

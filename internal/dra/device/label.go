@@ -8,7 +8,7 @@ import (
 	"hash/crc32"
 	"strings"
 
-	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // Label turns a kernel's name into a DNS label. One that had to be changed gets a checksum to stay unique.
@@ -26,6 +26,6 @@ func Label(name string) string {
 }
 
 // PCILabel returns a PCI address as a DNS label.
-func PCILabel(addr kernel.PCIAddr) string {
+func PCILabel(addr pci.Addr) string {
 	return strings.NewReplacer(":", "-", ".", "-").Replace(string(addr))
 }

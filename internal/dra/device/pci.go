@@ -9,7 +9,7 @@ import (
 	resourceapi "k8s.io/api/resource/v1"
 	"k8s.io/dynamic-resource-allocation/deviceattribute"
 
-	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // Topology is where a PCI function sits in its node.
@@ -20,7 +20,7 @@ type Topology struct {
 }
 
 // TopologyOf returns a function's topology.
-func TopologyOf(f kernel.Function) Topology {
+func TopologyOf(f pci.Function) Topology {
 	return Topology{PCIeRoot: f.PCIeRoot, NUMANode: f.NUMANode, RDMA: f.RDMA != ""}
 }
 
@@ -39,12 +39,12 @@ func (t Topology) AddTo(all Attributes) {
 
 // RDMAReader is implemented by *kernel.Host.
 type RDMAReader interface {
-	RDMA(addr kernel.PCIAddr) (kernel.RDMADevice, error)
+	RDMA(addr pci.Addr) (pci.RDMADevice, error)
 }
 
 // CurrentRDMA updates the RDMA device that Inspect saved. The device appears later than a new link, and
 // a reset or a move renumbers its nodes. In exclusive mode its name is invisible while it is in a pod.
-func CurrentRDMA(k RDMAReader, addr kernel.PCIAddr, saved kernel.RDMADevice) kernel.RDMADevice {
+func CurrentRDMA(k RDMAReader, addr pci.Addr, saved pci.RDMADevice) pci.RDMADevice {
 	now, err := k.RDMA(addr)
 	switch {
 	case err == nil && now.Name != "":

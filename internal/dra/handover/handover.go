@@ -21,6 +21,7 @@ import (
 	"github.com/weftnet/weft/internal/dra/record"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 	"github.com/weftnet/weft/internal/host/statedir"
 )
 
@@ -30,7 +31,7 @@ type Kernel interface {
 	Move(from kernel.Namespace, index int, to kernel.Namespace, name string) (kernel.Link, error)
 	SetUp(ns kernel.Namespace, index int, up bool) error
 	Restore(ns kernel.Namespace, index int, want kernel.LinkState) (kernel.Link, error)
-	Function(addr kernel.PCIAddr) (kernel.Function, error)
+	Function(addr pci.Addr) (pci.Function, error)
 	NamespaceID(path string) (uint64, error)
 	Configure(ns kernel.Namespace, index int, c kernel.LinkConfig) error
 	Announce(ns kernel.Namespace, name string) error
@@ -112,7 +113,7 @@ type AttachedLink struct {
 	Pool   string
 	Device string
 	IfName string
-	PCI    kernel.PCIAddr
+	PCI    pci.Addr
 	MAC    string
 }
 

@@ -27,9 +27,10 @@ import (
 	"github.com/weftnet/weft/internal/dra/state"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
-const pf kernel.PCIAddr = "0000:03:00.0"
+const pf pci.Addr = "0000:03:00.0"
 
 // rig is a fake node with four VFs and dummy links.
 type rig struct {

@@ -25,6 +25,7 @@ import (
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+	"github.com/weftnet/weft/internal/host/pci"
 	"github.com/weftnet/weft/internal/host/statedir"
 )
 
@@ -151,7 +152,7 @@ func (r *rig) nodes(id int, claim, pod string) {
 	r.t.Helper()
 	addr := kerneltest.VFAddr(pf, id)
 	must(r.t, r.kernel.Unbind(addr))
-	r.kernel.ChangeFunction(addr, func(f *kernel.Function) { f.IOMMUGroup = "7" })
+	r.kernel.ChangeFunction(addr, func(f *pci.Function) { f.IOMMUGroup = "7" })
 	must(r.t, r.kernel.Bind(addr, "vfio-pci"))
 	text := fmt.Sprintf(`{"Addr":%q,"Driver":"vfio-pci","Vendor":"0x8086","DeviceID":"0x10ca","PFName":"ens1f0","VFID":%d}`, addr, id)
 	r.prepare(device.SRIOV, text, claim, pod, v2alpha1.DeviceConfig{})

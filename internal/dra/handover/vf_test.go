@@ -20,10 +20,11 @@ import (
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // vfs makes VFs of a PF, and waits for their links.
-func vfs(t *testing.T, machine *kernel.Host, count int) (pf kernel.Function, all []kernel.PCIAddr) {
+func vfs(t *testing.T, machine *kernel.Host, count int) (pf pci.Function, all []pci.Addr) {
 	t.Helper()
 	functions, err := machine.Functions()
 	check(t, err)
@@ -61,7 +62,7 @@ func vfs(t *testing.T, machine *kernel.Host, count int) (pf kernel.Function, all
 }
 
 // newVFs is a node on which pod p1 has two real VFs, as net0 and net1.
-func newVFs(t *testing.T) (r *real, pf kernel.Function, addrs []kernel.PCIAddr) {
+func newVFs(t *testing.T) (r *real, pf pci.Function, addrs []pci.Addr) {
 	t.Helper()
 	if !kerneltest.InMachine() {
 		t.Skip("needs a kernel with SR-IOV virtual functions: make vm-test runs it in one")
@@ -101,7 +102,7 @@ func newVFs(t *testing.T) (r *real, pf kernel.Function, addrs []kernel.PCIAddr) 
 }
 
 // homes returns the state of the VFs' host links.
-func (r *real) homes(t *testing.T, addrs []kernel.PCIAddr) (all []kernel.LinkState) {
+func (r *real) homes(t *testing.T, addrs []pci.Addr) (all []kernel.LinkState) {
 	t.Helper()
 	for _, addr := range addrs {
 		link, err := r.kernel.LinkOf(kernel.Namespace{}, addr)
@@ -172,7 +173,7 @@ func TestVFsDestroyed(t *testing.T) {
 
 // destroyNetns removes a namespace and waits for the kernel to return its VFs. In a busy VM that can
 // exceed returnTimeout, after which a real caller would retry.
-func (r *real) destroyNetns(t *testing.T, path string, addrs []kernel.PCIAddr) {
+func (r *real) destroyNetns(t *testing.T, path string, addrs []pci.Addr) {
 	t.Helper()
 	check(t, kernel.RemoveNetns(path))
 	for _, addr := range addrs {

@@ -7,14 +7,14 @@ import (
 	"fmt"
 
 	"github.com/weftnet/weft/internal/dra/device"
-	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // overlaps returns why devices yield their PCI function to another manager's device. A prepared device keeps
 // its function. Otherwise the device with the link wins, because its pod gets the RDMA device too. Waiting
 // for a Prepare would not do: the scheduler could allocate both at once.
 func overlaps(pools map[string][]device.Device, allocations []device.Allocation) map[string]string {
-	owners := map[kernel.PCIAddr]device.Device{}
+	owners := map[pci.Addr]device.Device{}
 	for _, devices := range pools {
 		for _, d := range devices {
 			if f := device.FunctionOf(d); owners[f] == nil || d.Manager() != device.RDMA {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 	"github.com/weftnet/weft/internal/ipam"
 )
 
@@ -83,7 +84,7 @@ type Link struct {
 	Manager  string           `json:"manager"`
 	Dev      json.RawMessage  `json:"dev"`
 	Saved    json.RawMessage  `json:"saved,omitempty"`
-	PCI      kernel.PCIAddr   `json:"pci,omitempty"` // empty for virtual links
+	PCI      pci.Addr         `json:"pci,omitempty"` // empty for virtual links
 	Index    int              `json:"index"`         // ifindex on the host
 	Home     kernel.LinkState `json:"home"`          // state to restore on the host
 	PodName  string           `json:"podName"`       // interface name in the pod

@@ -19,6 +19,7 @@ import (
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // fakeBench runs rules on the fake kernel.
@@ -32,7 +33,7 @@ func newFake(t *testing.T, r rule) bench {
 	b := &fakeBench{Host: kerneltest.NewHost()}
 	for i := range 2 {
 		b.AddPF(b.pf(i), fmt.Sprintf("ens%df0", i), 7)
-		b.ChangeFunction(b.pf(i), func(f *kernel.Function) { f.IOMMUGroup = fmt.Sprint(i + 1) })
+		b.ChangeFunction(b.pf(i), func(f *pci.Function) { f.IOMMUGroup = fmt.Sprint(i + 1) })
 		if i == 0 || r.twoPFs {
 			must(t, b.SetNumVFs(b.pf(i), r.vfs))
 		}
@@ -40,8 +41,8 @@ func newFake(t *testing.T, r rule) bench {
 	return b
 }
 
-func (b *fakeBench) pf(i int) kernel.PCIAddr {
-	return []kernel.PCIAddr{"0000:00:01.0", "0000:00:02.0"}[i]
+func (b *fakeBench) pf(i int) pci.Addr {
+	return []pci.Addr{"0000:00:01.0", "0000:00:02.0"}[i]
 }
 
 func (b *fakeBench) subject(t *testing.T) kernel.Link {
@@ -74,17 +75,17 @@ func (b *fakeBench) moveUnchecked(from kernel.Namespace, index int, to kernel.Na
 	return b.Move(from, index, to, name)
 }
 
-func (b *fakeBench) bind(t *testing.T, addr kernel.PCIAddr, driver string) {
+func (b *fakeBench) bind(t *testing.T, addr pci.Addr, driver string) {
 	t.Helper()
 	must(t, b.Bind(addr, driver))
 }
 
-func (b *fakeBench) unbind(t *testing.T, addr kernel.PCIAddr) {
+func (b *fakeBench) unbind(t *testing.T, addr pci.Addr) {
 	t.Helper()
 	must(t, b.Unbind(addr))
 }
 
-func (b *fakeBench) late(t *testing.T, pf kernel.PCIAddr, n int) func() {
+func (b *fakeBench) late(t *testing.T, pf pci.Addr, n int) func() {
 	t.Helper()
 	b.DelayLinks(pf)
 	must(t, b.SetNumVFs(pf, n))
@@ -100,7 +101,7 @@ func (*fakeBench) settle(*testing.T) {}
 // realBench runs rules on the running kernel, with virtual links or the lab VM's VFs.
 type realBench struct {
 	*kernel.Host
-	pfs  []kernel.PCIAddr
+	pfs  []pci.Addr
 	made []string // links that subject made
 }
 
@@ -156,7 +157,7 @@ func newVFs(t *testing.T, r rule) bench {
 
 // clean resets existing VFs, which is much faster than recreating them. It returns false if the count
 // differs or a link is not on the host.
-func (b *realBench) clean(t *testing.T, pf kernel.PCIAddr, n int) bool {
+func (b *realBench) clean(t *testing.T, pf pci.Addr, n int) bool {
 	t.Helper()
 	vfs := vfAddrs(t, b, pf)
 	if len(vfs) != n {
@@ -179,7 +180,7 @@ func (b *realBench) clean(t *testing.T, pf kernel.PCIAddr, n int) bool {
 	return true
 }
 
-func (b *realBench) pf(i int) kernel.PCIAddr { return b.pfs[i] }
+func (b *realBench) pf(i int) pci.Addr { return b.pfs[i] }
 
 func (b *realBench) subject(t *testing.T) kernel.Link {
 	t.Helper()
@@ -250,7 +251,7 @@ func (b *realBench) moveUnchecked(from kernel.Namespace, index int, to kernel.Na
 	return kernel.MoveUnchecked(from, index, to, name)
 }
 
-func device(addr kernel.PCIAddr, attr string) string {
+func device(addr pci.Addr, attr string) string {
 	return filepath.Join(sysfs, "bus/pci/devices", string(addr), attr)
 }
 
@@ -260,12 +261,12 @@ func write(t *testing.T, path, what string) {
 }
 
 // override writes driver_override; "" clears it.
-func (b *realBench) override(t *testing.T, addr kernel.PCIAddr, driver string) {
+func (b *realBench) override(t *testing.T, addr pci.Addr, driver string) {
 	t.Helper()
 	write(t, device(addr, "driver_override"), driver+"\n")
 }
 
-func (b *realBench) bind(t *testing.T, addr kernel.PCIAddr, driver string) {
+func (b *realBench) bind(t *testing.T, addr pci.Addr, driver string) {
 	t.Helper()
 	if driver == "vfio-pci" {
 		b.override(t, addr, driver)
@@ -283,13 +284,13 @@ func (b *realBench) bind(t *testing.T, addr kernel.PCIAddr, driver string) {
 	write(t, filepath.Join(sysfs, "bus/pci/drivers", driver, "bind"), string(addr))
 }
 
-func (b *realBench) unbind(t *testing.T, addr kernel.PCIAddr) {
+func (b *realBench) unbind(t *testing.T, addr pci.Addr) {
 	t.Helper()
 	write(t, device(addr, "driver/unbind"), string(addr))
 }
 
 // late makes VFs while their driver is not loaded.
-func (b *realBench) late(t *testing.T, pf kernel.PCIAddr, n int) func() {
+func (b *realBench) late(t *testing.T, pf pci.Addr, n int) func() {
 	t.Helper()
 	must(t, unix.DeleteModule("igbvf", 0))
 	load := func() {

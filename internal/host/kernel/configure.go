@@ -115,5 +115,10 @@ func (s Sysctl) write(link string) error {
 		return err
 	}
 	defer dir.Close()
-	return writeAttr(dir, s.Name, s.Value)
+	file, err := dir.OpenFile(s.Name, os.O_WRONLY, 0) // never creates one, so a wrong name fails
+	if err != nil {
+		return err
+	}
+	_, err = file.WriteString(s.Value)
+	return errors.Join(err, file.Close())
 }

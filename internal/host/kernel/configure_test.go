@@ -6,7 +6,6 @@ package kernel_test
 import (
 	"encoding/binary"
 	"fmt"
-	"maps"
 	"net"
 	"net/netip"
 	"os/exec"
@@ -14,7 +13,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
@@ -22,7 +20,7 @@ import (
 )
 
 func TestConfigure(t *testing.T) {
-	n, m := pod(t), tree(t, nil)
+	n, m := pod(t), hostWithSysfs(t, t.TempDir())
 	ns := kernel.Namespace{Path: n.Path()}
 	before, err := m.Link(ns, "net1")
 	must(t, err)
@@ -68,7 +66,7 @@ func TestConfigure(t *testing.T) {
 
 // The kernel's own error, "permission denied", suggests missing privileges.
 func TestConfigureNamesDisabledIPv6(t *testing.T) {
-	n, m := pod(t), tree(t, nil)
+	n, m := pod(t), hostWithSysfs(t, t.TempDir())
 	ns := kernel.Namespace{Path: n.Path()}
 	link, err := m.Link(ns, "net1")
 	must(t, err)
@@ -82,7 +80,7 @@ func TestConfigureNamesDisabledIPv6(t *testing.T) {
 }
 
 func TestConfigureEnablesIPv6ForAnAddress(t *testing.T) {
-	n, m := pod(t), tree(t, nil)
+	n, m := pod(t), hostWithSysfs(t, t.TempDir())
 	ns := kernel.Namespace{Path: n.Path()}
 	link, err := m.Link(ns, "net1")
 	must(t, err)
@@ -94,7 +92,7 @@ func TestConfigureEnablesIPv6ForAnAddress(t *testing.T) {
 }
 
 func TestRestoreFlags(t *testing.T) {
-	n, m := pod(t), tree(t, nil)
+	n, m := pod(t), hostWithSysfs(t, t.TempDir())
 	ns := kernel.Namespace{Path: n.Path()}
 	before, err := m.Link(ns, "net1")
 	must(t, err)
@@ -103,52 +101,6 @@ func TestRestoreFlags(t *testing.T) {
 	must(t, err)
 	if got := ip(t, n, "link show net1"); !strings.Contains(got, "BROADCAST,MULTICAST,UP") {
 		t.Errorf("flags were not restored: %s", got)
-	}
-}
-
-func TestRDMANodes(t *testing.T) {
-	files := nicFiles()
-	for _, name := range []string{"infiniband/mlx5_2", "infiniband_verbs/uverbs2", "infiniband_mad/umad2", "infiniband_mad/issm2"} {
-		files[root+"0000:03:00.2/"+name+"/x"] = ""
-	}
-	files["class/misc/rdma_cm/dev"] = ""
-	inPod := maps.Clone(files)
-	delete(inPod, root+"0000:03:00.2/infiniband/mlx5_2/x")
-	if got, err := tree(t, inPod).RDMA("0000:03:00.2"); err != nil || got.Name != "" || len(got.Nodes) != 3 {
-		t.Errorf("got %+v, %v; want three nodes of a device that is in a pod", got, err)
-	}
-	m := tree(t, files)
-	for addr, want := range map[kernel.PCIAddr]kernel.RDMADevice{
-		"0000:03:00.2": {Name: "mlx5_2", Nodes: []string{"/dev/infiniband/uverbs2", "/dev/infiniband/umad2", "/dev/infiniband/rdma_cm"}},
-		"0000:03:00.3": {},
-	} {
-		got, err := m.RDMA(addr)
-		must(t, err)
-		f, err := m.Function(addr)
-		must(t, err)
-		if diff := cmp.Diff(want, got); diff != "" || f.RDMA != want.Name {
-			t.Errorf("%s has RDMA device %q (-want +got):\n%s", addr, f.RDMA, diff)
-		}
-	}
-}
-
-func TestNoIOMMU(t *testing.T) {
-	files := nicFiles()
-	for _, step := range []struct{ want, fix string }{
-		{"module is not loaded", "bus/pci/drivers/vfio-pci/bind"},
-		{"no IOMMU group", "module/vfio/parameters/enable_unsafe_noiommu_mode"},
-	} {
-		if err := tree(t, files).CheckVFIO(kernel.Function{}); err == nil || !strings.Contains(err.Error(), step.want) {
-			t.Errorf("got %v, want %q", err, step.want)
-		}
-		files[step.fix] = "Y\n"
-	}
-	files[root+"0000:03:00.2/driver"] = "-> ../../../../bus/pci/drivers/vfio-pci"
-	files["kernel/iommu_groups/17/name"] = "vfio-noiommu\n"
-	m := tree(t, files)
-	must(t, m.CheckVFIO(kernel.Function{}))
-	if f, err := m.Function("0000:03:00.2"); err != nil || !f.NoIOMMU {
-		t.Errorf("got %+v, %v", f, err)
 	}
 }
 
@@ -163,21 +115,8 @@ func TestParseVLANProtocol(t *testing.T) {
 	}
 }
 
-func TestSharedIOMMUGroup(t *testing.T) {
-	for other, viable := range map[string]bool{"0000:03:00.0": false, "0000:03:00.3": true} { // bound and unbound
-		files := nicFiles()
-		files["bus/pci/drivers/vfio-pci/bind"] = ""
-		for _, addr := range []string{"0000:03:00.2", other} {
-			files["kernel/iommu_groups/17/devices/"+addr] = "-> ../../../../" + root + addr
-		}
-		if err := tree(t, files).CheckVFIO(kernel.Function{Addr: "0000:03:00.2", IOMMUGroup: "17"}); (err == nil) != viable {
-			t.Errorf("group with %s: %v", other, err)
-		}
-	}
-}
-
 func TestLastRouteOfALinkToADestinationWins(t *testing.T) {
-	n, m := pod(t), tree(t, nil)
+	n, m := pod(t), hostWithSysfs(t, t.TempDir())
 	ns := kernel.Namespace{Path: n.Path()}
 	link, err := m.Link(ns, "net1")
 	must(t, err)
@@ -201,7 +140,7 @@ func TestLastRouteOfALinkToADestinationWins(t *testing.T) {
 
 // A VF that returns to its pod after a reset has another index.
 func TestOwnTableFollowsARecreatedLink(t *testing.T) {
-	n, m := pod(t), tree(t, nil)
+	n, m := pod(t), hostWithSysfs(t, t.TempDir())
 	ns := kernel.Namespace{Path: n.Path()}
 	for _, index := range []int{70, 71} {
 		ip(t, n, fmt.Sprintf("link add rail index %d type bridge", index))

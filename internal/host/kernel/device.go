@@ -11,30 +11,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// PCIAddr is the address of a PCI function, as sysfs writes it: "0000:03:00.1".
-type PCIAddr string
-
-// Function is a PCI network function as sysfs shows it.
-type Function struct {
-	Addr       PCIAddr
-	Class      uint32  // 0x020000 is Ethernet
-	Vendor     string  // "0x8086"
-	Device     string  // "0x10ca"
-	Driver     string  // "" when none is bound
-	PF         PCIAddr // a VF's physical function; otherwise ""
-	VFID       int     // N in the PF's virtfnN link; -1 if not a VF
-	TotalVFs   int     // maximum VF count; 0 without SR-IOV
-	NumVFs     int     // current VF count
-	NUMANode   int     // -1 if unknown
-	PCIeRoot   string  // "pci0000:00"
-	IOMMUGroup string  // "" without an IOMMU
-	NoIOMMU    bool    // the group is VFIO's unprotected substitute
-	RDMA       string  // name of its RDMA device, if one is visible on the host
-	// Netdevs are the names of its links in the network namespace that sysfs was mounted in,
-	// the uplink first where there are representors.
-	Netdevs []string
-}
-
 // Namespace identifies a network namespace. The zero value is the process's own, normally the host's.
 type Namespace struct {
 	Path string `json:"path,omitempty"` // a bind mount, or /proc/<pid>/ns/net

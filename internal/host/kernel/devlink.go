@@ -10,12 +10,14 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // SwitchMode returns a PF's eswitch mode, "legacy" or "switchdev". It returns fs.ErrNotExist if the
 // driver or kernel does not report one.
-func (h *Host) SwitchMode(pf PCIAddr) (string, error) {
-	if _, err := ParsePCIAddr(string(pf)); err != nil {
+func (h *Host) SwitchMode(pf pci.Addr) (string, error) {
+	if _, err := pci.ParseAddr(string(pf)); err != nil {
 		return "", err
 	}
 	dev, err := netlink.DevLinkGetDeviceByName("pci", string(pf))

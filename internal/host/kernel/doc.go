@@ -1,8 +1,8 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package kernel wraps netlink and sysfs: network namespaces, links, addresses, routes, and PCI
-// network functions. No other package imports netlink.
+// Package kernel reads and changes network namespaces, links, addresses and routes through netlink. It
+// reaches devices through package pci.
 //
 // A namespace is entered only on a locked thread and only to open sockets or files, so callers never
 // run in a foreign namespace. Interrupted dumps are repeated, and changes are read back. A PCI

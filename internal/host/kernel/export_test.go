@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
+
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // With gives tests raw access to a namespace.
@@ -39,13 +41,8 @@ func MoveUnchecked(from Namespace, index int, to Namespace, name string) (Link, 
 
 // Parsers, exported for fuzzing.
 var (
-	OfDevices   = isDeviceEvent
-	ParseVirtfn = parseVirtfn
-	ParseNumber = parseNumber
-	ParseUevent = parseUevent
-	ParseVFs    = parseVFs
-	PCIeRoot    = pcieRoot
-	Rank        = rank
+	OfDevices = isDeviceEvent
+	ParseVFs  = parseVFs
 )
 
 // SysfsOf opens a sysfs that a test made.
@@ -70,7 +67,7 @@ func SocketIn(ns Namespace, open func() (int, error)) (fd int, err error) {
 
 // VFAnswers returns the number of VFs in the answer that finds a PF's link, and the size of the
 // answer that lists their settings.
-func (h *Host) VFAnswers(pf PCIAddr) (inLookup, size int, err error) {
+func (h *Host) VFAnswers(pf pci.Addr) (inLookup, size int, err error) {
 	err = h.uplink(pf, func(n *Netns, l netlink.Link) error {
 		answers, err := n.requestVFs(l)
 		inLookup, size = len(l.Attrs().Vfs), len(slices.Concat(answers...))

@@ -9,32 +9,30 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // Host accesses the host's PCI network functions, links and namespaces. It caches nothing and is
 // safe for concurrent use.
 type Host struct {
-	sysfs *os.Root
+	*pci.Bus
 	// Pods, if set, returns the paths of pods' network namespaces. Set it before the first call.
 	Pods func() []string
 }
 
 // Open returns a Host that uses the sysfs mounted at sysfsRoot.
 func Open(sysfsRoot string) (*Host, error) {
-	root, err := os.OpenRoot(sysfsRoot)
+	bus, err := pci.Open(sysfsRoot)
 	if err != nil {
-		return nil, fmt.Errorf("open sysfs: %w", err)
+		return nil, err
 	}
-	return &Host{sysfs: root}, nil
+	return &Host{Bus: bus}, nil
 }
-
-// Close closes sysfs.
-func (h *Host) Close() error { return h.sysfs.Close() }
 
 // selfNetns avoids /proc/self, which is the main thread's view. Go parks that thread in a foreign
 // namespace if it cannot switch back.
@@ -159,13 +157,6 @@ func parseMTURange(attrs []byte) (r mtuRange, err error) {
 	return r, err
 }
 
-// MACWasSet reports whether a program has set the MAC address of a host link since it was created.
-func (h *Host) MACWasSet(name string) bool {
-	const netAddrSet = "3\n"
-	kind, err := h.sysfs.ReadFile("class/net/" + name + "/addr_assign_type")
-	return err == nil && string(kind) == netAddrSet
-}
-
 func find(ns Namespace, what string, f func(*Netns) (netlink.Link, error)) (Link, error) {
 	var found Link
 	err := inside(ns, func(n *Netns) error {
@@ -198,7 +189,7 @@ func (n *Netns) describe(l netlink.Link) (Link, error) {
 
 // LinkOf finds a PCI function's link, or returns ErrNoLink. A PF with representors has several: LinkOf
 // prefers the uplink on the host and the lowest index elsewhere.
-func (h *Host) LinkOf(ns Namespace, addr PCIAddr) (Link, error) {
+func (h *Host) LinkOf(ns Namespace, addr pci.Addr) (Link, error) {
 	all, err := h.Links(ns)
 	if err != nil {
 		return Link{}, err
@@ -210,7 +201,7 @@ func (h *Host) LinkOf(ns Namespace, addr PCIAddr) (Link, error) {
 		}
 	}
 	if len(found) > 1 && ns.Path == "" {
-		names, err := h.netdevs(addr)
+		names, err := h.Netdevs(addr)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return Link{}, err
 		}

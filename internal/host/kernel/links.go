@@ -13,6 +13,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // Link is a network interface as the kernel shows it.
@@ -22,10 +24,10 @@ type Link struct {
 	Index    int
 	MAC      net.HardwareAddr // empty for links that have none
 	MTU      int
-	Up       bool    // administratively up
-	Running  bool    // up and with a carrier
-	Kind     string  // "veth", "bridge", …; "device" for one without a kind (lo, a physical one)
-	PCI      PCIAddr // empty if not a PCI device
+	Up       bool     // administratively up
+	Running  bool     // up and with a carrier
+	Kind     string   // "veth", "bridge", …; "device" for one without a kind (lo, a physical one)
+	PCI      pci.Addr // empty if not a PCI device
 	Addrs    []netip.Prefix
 	Flags    LinkFlags
 	PermMAC  net.HardwareAddr // the hardware's own address, if it has one; igbvf overwrites it with one in use
@@ -119,7 +121,7 @@ func (n *Netns) toLink(l netlink.Link, addrs []netlink.Addr) Link {
 }
 
 // pciOf returns a link's PCI address. Before Linux 5.14 netlink omits it, so ethtool is the fallback.
-func (n *Netns) pciOf(l netlink.Link) PCIAddr {
+func (n *Netns) pciOf(l netlink.Link) pci.Addr {
 	attrs := l.Attrs()
 	name := attrs.ParentDev
 	if attrs.ParentDevBus != "pci" {
@@ -128,7 +130,7 @@ func (n *Netns) pciOf(l netlink.Link) PCIAddr {
 		}
 		name = n.busInfo(attrs.Name)
 	}
-	addr, err := ParsePCIAddr(name)
+	addr, err := pci.ParseAddr(name)
 	if err != nil {
 		return ""
 	}

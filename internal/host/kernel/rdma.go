@@ -7,34 +7,9 @@ import (
 	"cmp"
 	"errors"
 	"io/fs"
-	"strings"
 
 	"github.com/vishvananda/netlink"
 )
-
-// RDMADevice is a PCI function's RDMA device. The zero value means that it has none.
-type RDMADevice struct {
-	Name  string   `json:"name"`
-	Nodes []string `json:"nodes,omitempty"` // paths below /dev/infiniband
-}
-
-// RDMA returns a function's RDMA device. While that is in another namespace, only its nodes are visible.
-func (h *Host) RDMA(addr PCIAddr) (dev RDMADevice, err error) {
-	err = h.withFunction(addr, func(r *reader) error {
-		dev.Name = cmp.Or(r.entries("infiniband")...)
-		names := append(r.entries("infiniband_verbs"), r.entries("infiniband_mad")...)
-		if _, err := h.sysfs.Lstat("class/misc/rdma_cm"); err == nil && (dev.Name != "" || len(names) > 0) {
-			names = append(names, "rdma_cm")
-		}
-		for _, name := range names {
-			if !strings.HasPrefix(name, "issm") { // only for subnet managers
-				dev.Nodes = append(dev.Nodes, "/dev/infiniband/"+name)
-			}
-		}
-		return errors.Join(r.errs...)
-	})
-	return dev, wrap("read the RDMA device of "+string(addr), err)
-}
 
 // MoveRDMA moves an RDMA device unless the target already sees it, as every namespace does
 // in shared mode. It returns fs.ErrNotExist if a namespace or the device is missing.
@@ -62,4 +37,11 @@ func (n *Netns) withRDMA(name string, f func(*netlink.RdmaLink) error) error {
 		}
 		return cmp.Or(err, fs.ErrNotExist)
 	})
+}
+
+// RDMAExclusive reports whether each RDMA device is visible in only one network namespace. A kernel that
+// cannot be asked has no such mode.
+func (h *Host) RDMAExclusive() bool {
+	mode, err := netlink.RdmaSystemGetNetnsMode()
+	return err == nil && mode == "exclusive"
 }

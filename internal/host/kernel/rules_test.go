@@ -21,6 +21,7 @@ import (
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // rule is a kernel behaviour that the fake must share. on selects the real environments to check it
@@ -53,22 +54,22 @@ const (
 
 // hostKernel is the interface shared by kernel.Host and its fake.
 type hostKernel interface {
-	Functions() ([]kernel.Function, error)
-	Function(addr kernel.PCIAddr) (kernel.Function, error)
-	SetNumVFs(pf kernel.PCIAddr, n int) error
+	Functions() ([]pci.Function, error)
+	Function(addr pci.Addr) (pci.Function, error)
+	SetNumVFs(pf pci.Addr, n int) error
 	Links(ns kernel.Namespace) ([]kernel.Link, error)
 	Link(ns kernel.Namespace, name string) (kernel.Link, error)
 	LinkByIndex(ns kernel.Namespace, index int) (kernel.Link, error)
-	LinkOf(ns kernel.Namespace, addr kernel.PCIAddr) (kernel.Link, error)
+	LinkOf(ns kernel.Namespace, addr pci.Addr) (kernel.Link, error)
 	Move(from kernel.Namespace, index int, to kernel.Namespace, name string) (kernel.Link, error)
 	SetUp(ns kernel.Namespace, index int, up bool) error
 	Rename(ns kernel.Namespace, index int, name string) error
 	Restore(ns kernel.Namespace, index int, want kernel.LinkState) (kernel.Link, error)
 	AddDummy(ns kernel.Namespace, name string) (kernel.Link, error)
 	Remove(ns kernel.Namespace, index int) error
-	VF(pf kernel.PCIAddr, vf int) (kernel.VF, error)
-	VFs(pf kernel.PCIAddr) (map[int]kernel.VF, error)
-	SetVF(pf kernel.PCIAddr, vf int, change kernel.VFChange) error
+	VF(pf pci.Addr, vf int) (kernel.VF, error)
+	VFs(pf pci.Addr) (map[int]kernel.VF, error)
+	SetVF(pf pci.Addr, vf int, change kernel.VFChange) error
 	NamespaceID(path string) (uint64, error)
 	Watch(ctx context.Context, changed func()) error
 }
@@ -90,11 +91,11 @@ type bench interface {
 	addAddr(t *testing.T, ns kernel.Namespace, link string, addr string)
 	addAltName(t *testing.T, ns kernel.Namespace, link, alt string)
 	moveUnchecked(from kernel.Namespace, index int, to kernel.Namespace, name string) (kernel.Link, error)
-	pf(i int) kernel.PCIAddr
-	bind(t *testing.T, addr kernel.PCIAddr, driver string)
-	unbind(t *testing.T, addr kernel.PCIAddr)
+	pf(i int) pci.Addr
+	bind(t *testing.T, addr pci.Addr, driver string)
+	unbind(t *testing.T, addr pci.Addr)
 	// late creates VFs whose links appear when the result is called.
-	late(t *testing.T, pf kernel.PCIAddr, n int) (appear func())
+	late(t *testing.T, pf pci.Addr, n int) (appear func())
 	// settle waits until no new link is to be expected.
 	settle(t *testing.T)
 }
@@ -140,7 +141,7 @@ func TestRules(t *testing.T) {
 var host kernel.Namespace
 
 // linkOf waits for a function's link.
-func linkOf(t *testing.T, b bench, ns kernel.Namespace, addr kernel.PCIAddr) kernel.Link {
+func linkOf(t *testing.T, b bench, ns kernel.Namespace, addr pci.Addr) kernel.Link {
 	t.Helper()
 	var l kernel.Link
 	eventually.True(t, "the link of "+string(addr), func() (ok bool) {
@@ -152,7 +153,7 @@ func linkOf(t *testing.T, b bench, ns kernel.Namespace, addr kernel.PCIAddr) ker
 }
 
 // gone waits until a function has no link in a namespace.
-func gone(t *testing.T, b bench, ns kernel.Namespace, addr kernel.PCIAddr) {
+func gone(t *testing.T, b bench, ns kernel.Namespace, addr pci.Addr) {
 	t.Helper()
 	eventually.True(t, "removal of the link of "+string(addr), func() bool {
 		_, err := b.LinkOf(ns, addr)
@@ -161,17 +162,17 @@ func gone(t *testing.T, b bench, ns kernel.Namespace, addr kernel.PCIAddr) {
 }
 
 // vfAddrs are the addresses of a PF's VFs by number.
-func vfAddrs(t *testing.T, b bench, pf kernel.PCIAddr) []kernel.PCIAddr {
+func vfAddrs(t *testing.T, b bench, pf pci.Addr) []pci.Addr {
 	t.Helper()
 	all, err := b.Functions()
 	must(t, err)
-	found := map[int]kernel.PCIAddr{}
+	found := map[int]pci.Addr{}
 	for _, f := range all {
 		if f.PF == pf {
 			found[f.VFID] = f.Addr
 		}
 	}
-	addrs := make([]kernel.PCIAddr, len(found))
+	addrs := make([]pci.Addr, len(found))
 	for id, addr := range found {
 		addrs[id] = addr
 	}

@@ -17,10 +17,11 @@ import (
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // wantVF checks a VF's VLAN, QoS and any other non-nil settings.
-func wantVF(t *testing.T, b bench, pf kernel.PCIAddr, want kernel.VF) {
+func wantVF(t *testing.T, b bench, pf pci.Addr, want kernel.VF) {
 	t.Helper()
 	got, err := b.VF(pf, want.ID)
 	must(t, err)
@@ -43,7 +44,7 @@ func wantVF(t *testing.T, b bench, pf kernel.PCIAddr, want kernel.VF) {
 	}
 }
 
-func wantNumVFs(t *testing.T, b bench, pf kernel.PCIAddr, n int) {
+func wantNumVFs(t *testing.T, b bench, pf pci.Addr, n int) {
 	t.Helper()
 	f, err := b.Function(pf)
 	must(t, err)
@@ -66,7 +67,7 @@ func numberRules() []rule {
 				}
 				l := linkOf(t, b, host, addr)
 				got := must1(b.Function(addr))(t)
-				want := kernel.Function{
+				want := pci.Function{
 					Addr: addr, Class: 0x020000, Vendor: "0x8086", Device: "0x10ca", Driver: "igbvf", PF: pf.Addr, VFID: id,
 					NUMANode: -1, PCIeRoot: "pci0000:00", IOMMUGroup: got.IOMMUGroup, Netdevs: []string{l.Name},
 				}
@@ -75,7 +76,7 @@ func numberRules() []rule {
 				}
 			}
 			got := must1(b.Function(pf.Addr))(t)
-			want := kernel.Function{
+			want := pci.Function{
 				Addr: pf.Addr, Class: 0x020000, Vendor: "0x8086", Device: "0x10c9", Driver: "igb", VFID: -1, TotalVFs: 7, NumVFs: 4,
 				NUMANode: -1, PCIeRoot: "pci0000:00", IOMMUGroup: got.IOMMUGroup, Netdevs: []string{linkOf(t, b, host, pf.Addr).Name},
 			}
@@ -117,7 +118,7 @@ func numberRules() []rule {
 		}},
 		{name: "numvfs of a VF or a missing function fails", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
-			for _, addr := range []kernel.PCIAddr{b.subject(t).PCI, "0000:ff:1f.7"} {
+			for _, addr := range []pci.Addr{b.subject(t).PCI, "0000:ff:1f.7"} {
 				if err := b.SetNumVFs(addr, 1); !errors.Is(err, fs.ErrNotExist) {
 					t.Errorf("%s: %v", addr, err)
 				}

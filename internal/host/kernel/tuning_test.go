@@ -23,7 +23,7 @@ import (
 )
 
 func TestSetTuningUndoesAPodsChanges(t *testing.T) {
-	n, m := pod(t), tree(t, nil)
+	n, m := pod(t), hostWithSysfs(t, t.TempDir())
 	ns := kernel.Namespace{Path: n.Path()}
 	link, err := m.Link(ns, "net1")
 	must(t, err)
@@ -47,7 +47,7 @@ func TestSetTuningUndoesAPodsChanges(t *testing.T) {
 }
 
 func TestSetTuningRestoresChannels(t *testing.T) {
-	n, m := pod(t), tree(t, nil)
+	n, m := pod(t), hostWithSysfs(t, t.TempDir())
 	ns := kernel.Namespace{Path: n.Path()}
 	ip(t, n, "link add queues numrxqueues 4 numtxqueues 4 type veth peer other numrxqueues 4 numtxqueues 4")
 	link, err := m.Link(ns, "queues")
@@ -90,7 +90,7 @@ func dropProgram(t *testing.T) int {
 func TestRestoreDetachesOnlyANewXDPProgram(t *testing.T) {
 	for name, mode := range map[string]int{"generic": unix.XDP_FLAGS_SKB_MODE, "native": unix.XDP_FLAGS_DRV_MODE} {
 		t.Run(name, func(t *testing.T) {
-			n, m, program := pod(t), tree(t, nil), dropProgram(t)
+			n, m, program := pod(t), hostWithSysfs(t, t.TempDir()), dropProgram(t)
 			ns := kernel.Namespace{Path: n.Path()}
 			without, err := m.Link(ns, "net1")
 			must(t, err)
@@ -117,7 +117,7 @@ func TestHostLinksShowTheMacvlansOfPods(t *testing.T) {
 
 func showsMacvlan(t *testing.T, veth bool) {
 	t.Helper()
-	m, p := tree(t, nil), kerneltest.Netns(t)
+	m, p := hostWithSysfs(t, t.TempDir()), kerneltest.Netns(t)
 	own, err := kernel.OpenNetns("/proc/thread-self/ns/net")
 	must(t, err)
 	defer own.Close()

@@ -15,11 +15,13 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // VF reads a VF's settings from its PF. It returns ErrNoLink if the PF has no link on the host, and
 // fs.ErrNotExist if the PF or VF does not exist.
-func (h *Host) VF(pf PCIAddr, vf int) (VF, error) {
+func (h *Host) VF(pf pci.Addr, vf int) (VF, error) {
 	var state VF
 	err := h.uplink(pf, func(n *Netns, l netlink.Link) (err error) {
 		state, err = n.vf(l, vf)
@@ -32,7 +34,7 @@ func (h *Host) VF(pf PCIAddr, vf int) (VF, error) {
 }
 
 // VFs reads the settings of all of a PF's VFs in one request, keyed by VF number.
-func (h *Host) VFs(pf PCIAddr) (map[int]VF, error) {
+func (h *Host) VFs(pf pci.Addr) (map[int]VF, error) {
 	all := map[int]VF{}
 	err := h.uplink(pf, func(n *Netns, l netlink.Link) error {
 		vfs, err := n.vfs(l)
@@ -50,7 +52,7 @@ func (h *Host) VFs(pf PCIAddr) (map[int]VF, error) {
 // SetVF changes a VF's settings on its PF and reads them back. Only differences are written, except
 // for the MAC: the PF does not reveal whether its value is administrative or chosen by the VF. A new
 // MAC takes effect when the VF next comes up.
-func (h *Host) SetVF(pf PCIAddr, vf int, change VFChange) error {
+func (h *Host) SetVF(pf pci.Addr, vf int, change VFChange) error {
 	err := change.Validate()
 	if err == nil {
 		err = h.uplink(pf, func(n *Netns, l netlink.Link) error { return n.setVF(l, vf, change) })
@@ -62,13 +64,13 @@ func (h *Host) SetVF(pf PCIAddr, vf int, change VFChange) error {
 const renames = 3
 
 // uplink calls f with the PF's link, found by PCI address.
-func (h *Host) uplink(pf PCIAddr, f func(*Netns, netlink.Link) error) error {
-	if err := h.withFunction(pf, func(r *reader) error { _, err := r.class(); return err }); err != nil {
+func (h *Host) uplink(pf pci.Addr, f func(*Netns, netlink.Link) error) error {
+	if err := h.Exists(pf); err != nil {
 		return err
 	}
 	return inside(Namespace{}, func(n *Netns) error {
 		for range renames {
-			names, err := h.netdevs(pf)
+			names, err := h.Netdevs(pf)
 			if err != nil {
 				return err
 			}

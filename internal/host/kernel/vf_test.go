@@ -4,7 +4,11 @@
 package kernel_test
 
 import (
+	"errors"
+	"os"
+	"path/filepath"
 	"slices"
+	"syscall"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -13,6 +17,7 @@ import (
 
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // The emulated NIC has only seven VFs, so this extrapolates from the size of the kernel's answers.
@@ -25,7 +30,7 @@ func TestHundredsOfVFsFitTheBuffer(t *testing.T) {
 	defer m.Close()
 	all, err := m.Functions()
 	must(t, err)
-	pf := all[slices.IndexFunc(all, func(f kernel.Function) bool { return f.TotalVFs > 0 })].Addr
+	pf := all[slices.IndexFunc(all, func(f pci.Function) bool { return f.TotalVFs > 0 })].Addr
 	link, err := m.LinkOf(kernel.Namespace{}, pf)
 	must(t, err)
 	must(t, m.SetUp(kernel.Namespace{}, link.Index, true))
@@ -57,5 +62,33 @@ func TestParseRatesLinkStateAndConnectX3VLAN(t *testing.T) {
 	must(t, err)
 	if diff := cmp.Diff([]kernel.VF{{MinTxRate: 10, MaxTxRate: 100, LinkState: kernel.VFLinkDisable}}, got); diff != "" {
 		t.Errorf("VFs (-want +got):\n%s", diff)
+	}
+}
+
+func TestChangeValidate(t *testing.T) {
+	good := kernel.VFChange{VLAN: new(4094), QoS: new(7), MAC: mac("02:00:00:00:00:01"), Trust: new(true)}
+	if err := good.Validate(); err != nil {
+		t.Error(err)
+	}
+	if err := (kernel.VFChange{VLAN: new(4095)}).Validate(); !errors.Is(err, syscall.EINVAL) {
+		t.Error(err)
+	}
+}
+
+func hostWithSysfs(t *testing.T, dir string) *kernel.Host {
+	t.Helper()
+	m, err := kernel.Open(dir)
+	must(t, err)
+	t.Cleanup(func() { must(t, m.Close()) })
+	return m
+}
+
+func TestPFWithoutLinkHasNoVF(t *testing.T) {
+	dir := t.TempDir()
+	pf := filepath.Join(dir, "bus/pci/devices/0000:03:00.0")
+	must(t, os.MkdirAll(pf, 0o755))
+	must(t, os.WriteFile(filepath.Join(pf, "class"), []byte("0x020000\n"), 0o644))
+	if _, err := hostWithSysfs(t, dir).VF("0000:03:00.0", 0); !errors.Is(err, kernel.ErrNoLink) {
+		t.Errorf("got %v, want no link", err)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 const railCount = 8
@@ -22,7 +23,7 @@ const railCount = 8
 // gpuNIC is a NIC of the imitated GPU node.
 type gpuNIC struct {
 	name, root, linkLayer string
-	addr                  kernel.PCIAddr
+	addr                  pci.Addr
 }
 
 // rootOf returns the PCIe root of a rail. Two rails and two GPUs share each.
@@ -32,7 +33,7 @@ func rootOf(rail int) string { return fmt.Sprintf("pci0000:%d0", 1+rail/2) }
 func gpuNICs(linkLayer string) []gpuNIC {
 	all := []gpuNIC{{"data0", rootOf(0), "Ethernet", "0000:11:00.0"}, {"data1", rootOf(4), "Ethernet", "0000:31:00.0"}}
 	for rail := range railCount {
-		addr := kernel.PCIAddr(fmt.Sprintf("0000:%d%d:00.0", 1+rail/2, 2+rail%2))
+		addr := pci.Addr(fmt.Sprintf("0000:%d%d:00.0", 1+rail/2, 2+rail%2))
 		all = append(all, gpuNIC{fmt.Sprint("rail", rail), rootOf(rail), linkLayer, addr})
 	}
 	return all
@@ -80,13 +81,13 @@ type sysfsKernel struct {
 	real *kernel.Host
 }
 
-func (k sysfsKernel) Function(addr kernel.PCIAddr) (kernel.Function, error) {
+func (k sysfsKernel) Function(addr pci.Addr) (pci.Function, error) {
 	return k.real.Function(addr)
 }
 
-func (k sysfsKernel) RDMA(addr kernel.PCIAddr) (kernel.RDMADevice, error) { return k.real.RDMA(addr) }
+func (k sysfsKernel) RDMA(addr pci.Addr) (pci.RDMADevice, error) { return k.real.RDMA(addr) }
 
-func (k sysfsKernel) RDMADevices() ([]kernel.RDMAInfo, error) { return k.real.RDMADevices() }
+func (k sysfsKernel) RDMADevices() ([]pci.RDMAInfo, error) { return k.real.RDMADevices() }
 
 // wiredKernel adds real links to sysfsKernel. A namespace of the test plays the host, and a veth each NIC.
 type wiredKernel struct {

@@ -13,7 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/weftnet/weft/internal/eventually"
-	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 	"github.com/weftnet/weft/test/lab"
 )
 
@@ -30,8 +30,8 @@ func TestDRASharedPool(t *testing.T) {
 	n := newNode(t, kube, "gpu-node")
 	n.atEnd("the feature gate", func(ctx context.Context) error { return lab.Cluster(t).SetFeatureGates(ctx, "") })
 	gate(false)
-	adapter := func(i int) kernel.RDMAInfo {
-		return kernel.RDMAInfo{Name: fmt.Sprint("mlx5_", i), PCI: kernel.PCIAddr(fmt.Sprint("0000:81:00.", i)), LinkLayer: "InfiniBand", PortState: kernel.PortActive, Verbs: fmt.Sprint("uverbs", i)}
+	adapter := func(i int) pci.RDMAInfo {
+		return pci.RDMAInfo{Name: fmt.Sprint("mlx5_", i), PCI: pci.Addr(fmt.Sprint("0000:81:00.", i)), LinkLayer: "InfiniBand", PortState: pci.PortActive, Verbs: fmt.Sprint("uverbs", i)}
 	}
 	n.host.SetRDMADevices(adapter(0))
 	n.start()

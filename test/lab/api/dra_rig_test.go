@@ -36,8 +36,8 @@ import (
 	"github.com/weftnet/weft/internal/agent/netdriver"
 	"github.com/weftnet/weft/internal/dra/kubelet/kubelettest"
 	"github.com/weftnet/weft/internal/eventually"
-	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+	"github.com/weftnet/weft/internal/host/pci"
 	"github.com/weftnet/weft/internal/logs/logstest"
 	"github.com/weftnet/weft/test/lab"
 )
@@ -118,7 +118,7 @@ func newNode(t *testing.T, kube kubernetes.Interface, name string) *draNode {
 	n := &draNode{t: t, name: name, kube: kube, host: kerneltest.NewHost(), kubelet: kubelettest.Start(t), dir: t.TempDir()}
 	n.kernel = memory{n.host}
 	n.host.AddPF("0000:03:00.0", "ens1f0", 8)
-	n.host.ChangeFunction("0000:03:00.0", func(f *kernel.Function) { f.Vendor, f.Device, f.Driver = "0x15b3", "0x101d", "mlx5_core" })
+	n.host.ChangeFunction("0000:03:00.0", func(f *pci.Function) { f.Vendor, f.Device, f.Driver = "0x15b3", "0x101d", "mlx5_core" })
 	n.join()
 	n.token = n.issue()
 	return n

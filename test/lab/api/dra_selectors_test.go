@@ -14,6 +14,7 @@ import (
 
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+	"github.com/weftnet/weft/internal/host/pci"
 	"github.com/weftnet/weft/test/lab"
 )
 
@@ -46,24 +47,24 @@ func newUnlikeNode(t *testing.T) *draNode {
 	t.Helper()
 	n := newNode(t, draCluster(t), "unlike-node")
 	links := []string{"plain0", "virtio0"}
-	addNIC := func(addr kernel.PCIAddr, name, rdma string) {
+	addNIC := func(addr pci.Addr, name, rdma string) {
 		n.host.AddPF(addr, name, 0)
-		n.host.ChangeFunction(addr, func(f *kernel.Function) { f.RDMA = rdma })
+		n.host.ChangeFunction(addr, func(f *pci.Function) { f.RDMA = rdma })
 		n.host.ChangeLink(kernel.Namespace{}, name, func(l *kernel.Link) { l.Up = false })
 	}
 	addNIC("0000:20:00.0", "plain0", "")
 	n.host.AddLink(kernel.Namespace{}, kernel.Link{Name: "virtio0", Kind: "device", Parent: "virtio/virtio1"})
 	for rail := range railCount {
 		name := fmt.Sprint("rail", rail)
-		addNIC(kernel.PCIAddr(fmt.Sprintf("0000:3%d:00.0", rail)), name, fmt.Sprint("mlx5_1", rail))
+		addNIC(pci.Addr(fmt.Sprintf("0000:3%d:00.0", rail)), name, fmt.Sprint("mlx5_1", rail))
 		links = append(links, name)
 	}
 	addNIC("0000:42:00.0", "efa0", "efa_0")
-	n.host.ChangeFunction("0000:42:00.0", func(f *kernel.Function) { f.Driver = "efa" })
+	n.host.ChangeFunction("0000:42:00.0", func(f *pci.Function) { f.Driver = "efa" })
 	n.host.SetRDMADevices(
-		kernel.RDMAInfo{Name: "mlx5_0", PCI: "0000:41:00.0", LinkLayer: "InfiniBand", PortState: kernel.PortActive, Verbs: "uverbs0"},
-		kernel.RDMAInfo{Name: "efa_0", PCI: "0000:42:00.0", LinkLayer: "Unspecified", PortState: kernel.PortActive, Verbs: "uverbs1"},
-		kernel.RDMAInfo{Name: "rxe0", Software: true, LinkLayer: "Ethernet", PortState: "DOWN", Verbs: "uverbs2"},
+		pci.RDMAInfo{Name: "mlx5_0", PCI: "0000:41:00.0", LinkLayer: "InfiniBand", PortState: pci.PortActive, Verbs: "uverbs0"},
+		pci.RDMAInfo{Name: "efa_0", PCI: "0000:42:00.0", LinkLayer: "Unspecified", PortState: pci.PortActive, Verbs: "uverbs1"},
+		pci.RDMAInfo{Name: "rxe0", Software: true, LinkLayer: "Ethernet", PortState: "DOWN", Verbs: "uverbs2"},
 	)
 	vf := func(i int) string { return fmt.Sprintf("{pciAddrs: [%q]}", kerneltest.VFAddr("0000:03:00.0", i)) }
 	n.start()

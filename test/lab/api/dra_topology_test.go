@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 	"github.com/weftnet/weft/test/lab"
 )
 
@@ -54,9 +55,9 @@ func TestDRASchedulerAlignsAWholeNICWithAGPU(t *testing.T) {
 	kube := draCluster(t)
 	n := newNode(t, kube, "gpu-node")
 	for i, bus := range []string{"40", "80", "c0"} {
-		addr, name := kernel.PCIAddr("0000:"+bus+":01.0"), fmt.Sprint("eth", i+1)
+		addr, name := pci.Addr("0000:"+bus+":01.0"), fmt.Sprint("eth", i+1)
 		n.host.AddPF(addr, name, 0)
-		n.host.ChangeFunction(addr, func(f *kernel.Function) { f.PCIeRoot, f.RDMA = "pci0000:"+bus, fmt.Sprint("mlx5_", i) })
+		n.host.ChangeFunction(addr, func(f *pci.Function) { f.PCIeRoot, f.RDMA = "pci0000:"+bus, fmt.Sprint("mlx5_", i) })
 		n.host.ChangeLink(kernel.Namespace{}, name, func(l *kernel.Link) { l.Up = false })
 	}
 	n.start()

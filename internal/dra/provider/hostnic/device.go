@@ -11,6 +11,7 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // Device is a host interface. The exported field names are the stored JSON keys.
@@ -21,7 +22,7 @@ type Device struct {
 	// it with another or has a driver that overwrites it; Parent then identifies the NIC.
 	PermMAC string `json:",omitempty"`
 	// The remaining fields are empty unless the interface sits directly on a PCI function.
-	Addr     kernel.PCIAddr
+	Addr     pci.Addr
 	Driver   string
 	Vendor   string
 	DeviceID string
@@ -41,7 +42,7 @@ func (d Device) is(link kernel.Link) bool {
 func (d Device) Name() string { return "nic-" + device.Label(d.IfName) }
 
 // Function implements device.OnFunction.
-func (d Device) Function() kernel.PCIAddr { return d.Addr }
+func (d Device) Function() pci.Addr { return d.Addr }
 
 // Manager is device.HostNIC.
 func (d Device) Manager() device.ManagerType { return device.HostNIC }

@@ -23,6 +23,7 @@ import (
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/provider"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // Kernel is the subset of kernel.Host that the manager uses.
@@ -31,7 +32,7 @@ type Kernel interface {
 	HostLinks() ([]kernel.Link, error)
 	device.RDMAReader
 	device.Tuner
-	Function(addr kernel.PCIAddr) (kernel.Function, error)
+	Function(addr pci.Addr) (pci.Function, error)
 	Unplugged(parent string) bool
 	Restore(ns kernel.Namespace, index int, want kernel.LinkState) (kernel.Link, error)
 	Watch(ctx context.Context, changed func()) error
@@ -96,7 +97,7 @@ func (m *Manager) usable(name string, links []kernel.Link) (d Device, link kerne
 		return d, link, fmt.Errorf("the host has no interface %s", name)
 	}
 	link = links[i]
-	var f kernel.Function
+	var f pci.Function
 	if link.PCI != "" {
 		if f, err = m.conf.Kernel.Function(link.PCI); err != nil {
 			return d, link, err
@@ -119,7 +120,7 @@ func (m *Manager) usable(name string, links []kernel.Link) (d Device, link kerne
 }
 
 // newDevice describes one of the host's links. f is zero unless it is a PCI function's.
-func newDevice(link kernel.Link, f kernel.Function, links []kernel.Link) Device {
+func newDevice(link kernel.Link, f pci.Function, links []kernel.Link) Device {
 	d := Device{IfName: link.Name, Parent: link.Parent, PermMAC: link.PermMAC.String(), Topology: device.Topology{NUMANode: -1}}
 	if f.Addr != "" {
 		d.Addr = f.Addr
@@ -150,8 +151,8 @@ func (m *Manager) RestoreDevice(data json.RawMessage) (device.Device, error) {
 type saved struct {
 	kernel.LinkState
 
-	RDMA   kernel.RDMADevice `json:"rdma,omitzero"`
-	Tuning *device.Tuning    `json:"tuning,omitempty"`
+	RDMA   pci.RDMADevice `json:"rdma,omitzero"`
+	Tuning *device.Tuning `json:"tuning,omitempty"`
 }
 
 // decode returns only the name if the saved state is unreadable.
@@ -239,11 +240,11 @@ func (m *Manager) HostState(dev device.Device, data device.Saved) kernel.LinkSta
 }
 
 // RDMA implements device.RDMAManager.
-func (m *Manager) RDMA(dev device.Device, data device.Saved) kernel.RDMADevice {
+func (m *Manager) RDMA(dev device.Device, data device.Saved) pci.RDMADevice {
 	if d, s := decode(dev, data); d.Addr != "" {
 		return device.CurrentRDMA(m.conf.Kernel, d.Addr, s.RDMA)
 	}
-	return kernel.RDMADevice{}
+	return pci.RDMADevice{}
 }
 
 // Nodes returns nil.

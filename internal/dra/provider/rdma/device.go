@@ -11,17 +11,17 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
-	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // Device is an RDMA device. The exported field names are the stored JSON keys.
 type Device struct {
 	RDMAName  string
-	Software  bool `json:",omitempty"` // see kernel.RDMAInfo
+	Software  bool `json:",omitempty"` // see pci.RDMAInfo
 	LinkLayer string
 	IfName    string // empty without a link on the host
 	// The next fields are empty without a PCI function.
-	Addr     kernel.PCIAddr
+	Addr     pci.Addr
 	PFName   string `json:",omitempty"`
 	Driver   string
 	Vendor   string
@@ -46,7 +46,7 @@ func (d Device) Name() string {
 func (d Device) Manager() device.ManagerType { return device.RDMA }
 
 // Function implements device.OnFunction.
-func (d Device) Function() kernel.PCIAddr { return d.Addr }
+func (d Device) Function() pci.Addr { return d.Addr }
 
 // Attributes omits device.AttributeDeviceID, with which a NAD's plugin would take the function's link.
 func (d Device) Attributes() device.Attributes {

@@ -22,6 +22,7 @@ import (
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/provider"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 const (
@@ -32,9 +33,9 @@ const (
 
 // Kernel is the subset of kernel.Host that the manager uses.
 type Kernel interface {
-	RDMADevices() ([]kernel.RDMAInfo, error)
+	RDMADevices() ([]pci.RDMAInfo, error)
 	RDMAExclusive() bool
-	Function(addr kernel.PCIAddr) (kernel.Function, error)
+	Function(addr pci.Addr) (pci.Function, error)
 	Watch(ctx context.Context, changed func()) error
 }
 
@@ -103,9 +104,9 @@ func (m *Manager) list() (all []Device, _ error) {
 
 // onePerFunction keeps the first device of each PCI function, preferring one that pods can open. ConnectX-8
 // adds a second one for the subnet manager, which has no uverbs node and would get the same name.
-func onePerFunction(found []kernel.RDMAInfo) (kept []kernel.RDMAInfo) {
+func onePerFunction(found []pci.RDMAInfo) (kept []pci.RDMAInfo) {
 	for _, info := range found {
-		i := slices.IndexFunc(kept, func(other kernel.RDMAInfo) bool { return !other.Software && other.PCI == info.PCI })
+		i := slices.IndexFunc(kept, func(other pci.RDMAInfo) bool { return !other.Software && other.PCI == info.PCI })
 		switch {
 		case info.Software || i < 0:
 			kept = append(kept, info)
@@ -116,7 +117,7 @@ func onePerFunction(found []kernel.RDMAInfo) (kept []kernel.RDMAInfo) {
 	return kept
 }
 
-func (m *Manager) describe(info kernel.RDMAInfo) Device {
+func (m *Manager) describe(info pci.RDMAInfo) Device {
 	d := Device{
 		RDMAName: info.Name, Software: info.Software, LinkLayer: info.LinkLayer, IfName: info.Netdev, Addr: info.PCI,
 		Topology: device.Topology{NUMANode: -1}, portState: info.PortState, verbs: info.Verbs, cm: info.CM,
@@ -194,20 +195,20 @@ func (m *Manager) HostState(device.Device, device.Saved) kernel.LinkState { retu
 func (m *Manager) Nodes(device.Device) []string { return nil }
 
 // RDMA implements device.RDMAManager. It omits the umad nodes, through which a pod could manage the fabric.
-func (m *Manager) RDMA(dev device.Device, _ device.Saved) kernel.RDMADevice {
+func (m *Manager) RDMA(dev device.Device, _ device.Saved) pci.RDMADevice {
 	d, _ := m.current(dev, false) //nolint:errcheck // Health reports it
 	// The number of a missing device's node can pass to another device, so a container must fail to start.
 	nodes := []string{nodeDir + cmp.Or(d.verbs, dev.Name()+"-is-missing")}
 	if d.cm {
 		nodes = append(nodes, nodeDir+"rdma_cm")
 	}
-	return kernel.RDMADevice{Name: d.RDMAName, Nodes: nodes}
+	return pci.RDMADevice{Name: d.RDMAName, Nodes: nodes}
 }
 
 // Health implements device.Monitor.
 func (m *Manager) Health(row device.Allocation) error {
 	d, err := m.current(row.PreparedDevice, false)
-	if err == nil && d.portState != kernel.PortActive {
+	if err == nil && d.portState != pci.PortActive {
 		err = fmt.Errorf("the port of RDMA device %s is %s; check its cable, and its link or subnet manager", d.RDMAName, d.state())
 	}
 	return err

@@ -16,14 +16,14 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
-	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 var _ device.Grouped = Device{}
 
 // Device is a virtual function. The exported field names are the stored JSON keys.
 type Device struct {
-	Addr            kernel.PCIAddr
+	Addr            pci.Addr
 	Driver          string // "" when none is bound
 	Vendor          string
 	DeviceID        string
@@ -32,7 +32,7 @@ type Device struct {
 	KernelIfaceName string // "" while it has no link in the host's network namespace
 
 	// The remaining fields are not stored.
-	pf          kernel.PCIAddr
+	pf          pci.Addr
 	topology    device.Topology
 	iommuGroup  string
 	unavailable string
@@ -43,7 +43,7 @@ type Device struct {
 type origin struct{ driver, ifName string }
 
 // fromFunction builds a Device. pf may be the zero value.
-func fromFunction(vf, pf kernel.Function) Device {
+func fromFunction(vf, pf pci.Function) Device {
 	return Device{
 		Addr: vf.Addr, Driver: vf.Driver, Vendor: vf.Vendor, DeviceID: vf.Device,
 		PFName: first(pf.Netdevs), VFID: vf.VFID, KernelIfaceName: first(vf.Netdevs),
@@ -62,7 +62,7 @@ func first(names []string) string {
 func (d Device) Name() string { return device.PCILabel(d.Addr) }
 
 // Function implements device.OnFunction.
-func (d Device) Function() kernel.PCIAddr { return d.Addr }
+func (d Device) Function() pci.Addr { return d.Addr }
 
 // Manager is device.SRIOV.
 func (d Device) Manager() device.ManagerType { return device.SRIOV }
@@ -165,7 +165,7 @@ func restore(data json.RawMessage) (Device, error) {
 	if err := json.Unmarshal(data, &d); err != nil && !errors.As(err, &mismatch) {
 		return Device{}, fmt.Errorf("read VF: %w", err)
 	}
-	addr, err := kernel.ParsePCIAddr(strings.ToLower(string(d.Addr)))
+	addr, err := pci.ParseAddr(strings.ToLower(string(d.Addr)))
 	if err != nil {
 		return Device{}, fmt.Errorf("read VF %q: %w", d.Addr, err)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // Free restores the VF's driver, its settings on the PF and its link, in that order. It fails
@@ -41,7 +42,7 @@ func (m *Manager) Free(ctx context.Context, dev device.Device, config v2alpha1.D
 	return m.restore(ctx, f, d, s, config)
 }
 
-func (m *Manager) restore(ctx context.Context, f kernel.Function, d Device, s saved, config v2alpha1.DeviceConfig) (err error) {
+func (m *Manager) restore(ctx context.Context, f pci.Function, d Device, s saved, config v2alpha1.DeviceConfig) (err error) {
 	userSpace := config.Driver != "" || device.Linkless(f.Driver)
 	timeout := time.Second                                               // for the kernel to return the link from a destroyed namespace
 	if s.Driver != "" && (s.Driver != f.Driver || config.Driver != "") { // or finish an interrupted rebind
@@ -63,7 +64,7 @@ func (m *Manager) restore(ctx context.Context, f kernel.Function, d Device, s sa
 
 // restorePF writes only differences, because a PF that rejected the claim's settings would
 // reject these writes too. Without saved state it clears what the claim set.
-func (m *Manager) restorePF(ctx context.Context, f kernel.Function, s saved, config v2alpha1.DeviceConfig, userSpace bool) error {
+func (m *Manager) restorePF(ctx context.Context, f pci.Function, s saved, config v2alpha1.DeviceConfig, userSpace bool) error {
 	// A user-space driver or a trusted VF can leave its MAC on the PF. Otherwise restoreLink resets
 	// the MAC, and a remaining difference is the administrator's.
 	settings := device.VFSettings(config, s.VF != nil && (userSpace || config.Trust == v2alpha1.On))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 var _ device.Monitor = (*Manager)(nil)
@@ -45,7 +46,7 @@ func (m *Manager) Health(row device.Allocation) error {
 
 // checkVLAN fails if a VF has left its claim's VLAN. Other settings are not compared, because drivers round
 // rates, and a trusted pod may change its MAC.
-func (m *Manager) checkVLAN(f kernel.Function, want int) error {
+func (m *Manager) checkVLAN(f pci.Function, want int) error {
 	if want == 0 {
 		return nil
 	}

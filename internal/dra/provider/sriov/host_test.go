@@ -20,6 +20,7 @@ import (
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // hostRig runs a manager on the fake kernel.
@@ -37,7 +38,7 @@ func newHostRig(t *testing.T) *hostRig {
 		t.Fatal(err)
 	}
 	r := &hostRig{kernel: m, Manager: New(Config{
-		Spec: v2alpha1.SRIOVConfig{Enabled: true}, Kernel: m, Provisioned: &made{n: map[kernel.PCIAddr]int{}},
+		Spec: v2alpha1.SRIOVConfig{Enabled: true}, Kernel: m, Provisioned: &made{n: map[pci.Addr]int{}},
 		Log: slog.New(slog.DiscardHandler),
 	})}
 	functions, err := m.Functions()
@@ -160,7 +161,7 @@ func TestHostRun(t *testing.T) {
 		m.DelayLinks(pf0)
 		manager := New(Config{
 			Spec:   v2alpha1.SRIOVConfig{Enabled: true, Ifaces: []v2alpha1.SRIOVInterface{iface("ens1f0", 2)}},
-			Kernel: m, Provisioned: &made{n: map[kernel.PCIAddr]int{}}, Log: slog.New(slog.DiscardHandler),
+			Kernel: m, Provisioned: &made{n: map[pci.Addr]int{}}, Log: slog.New(slog.DiscardHandler),
 		})
 		var mu sync.Mutex
 		var last []device.Device

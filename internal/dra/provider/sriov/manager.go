@@ -18,23 +18,24 @@ import (
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/provider"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // Kernel is the subset of kernel.Host that the manager uses.
 type Kernel interface {
-	Functions() ([]kernel.Function, error)
-	Function(addr kernel.PCIAddr) (kernel.Function, error)
-	SetNumVFs(pf kernel.PCIAddr, n int) error
+	Functions() ([]pci.Function, error)
+	Function(addr pci.Addr) (pci.Function, error)
+	SetNumVFs(pf pci.Addr, n int) error
 	Link(ns kernel.Namespace, name string) (kernel.Link, error)
-	LinkOf(ns kernel.Namespace, addr kernel.PCIAddr) (kernel.Link, error)
+	LinkOf(ns kernel.Namespace, addr pci.Addr) (kernel.Link, error)
 	Restore(ns kernel.Namespace, index int, want kernel.LinkState) (kernel.Link, error)
-	VF(pf kernel.PCIAddr, vf int) (kernel.VF, error)
-	VFs(pf kernel.PCIAddr) (map[int]kernel.VF, error)
-	SetVF(pf kernel.PCIAddr, vf int, change kernel.VFChange) error
+	VF(pf pci.Addr, vf int) (kernel.VF, error)
+	VFs(pf pci.Addr) (map[int]kernel.VF, error)
+	SetVF(pf pci.Addr, vf int, change kernel.VFChange) error
 	HostLinks() ([]kernel.Link, error)
 	MACWasSet(name string) bool
-	CheckVFIO(f kernel.Function) error
-	Rebind(addr kernel.PCIAddr, driver string) error
+	CheckVFIO(f pci.Function) error
+	Rebind(addr pci.Addr, driver string) error
 	device.RDMAReader
 	device.Tuner
 	Watch(ctx context.Context, changed func()) error
@@ -43,9 +44,9 @@ type Kernel interface {
 // Provisioned remembers across agent restarts which VFs Weft created.
 type Provisioned interface {
 	// Created returns the number of VFs that Weft created on a PF since boot.
-	Created(pf kernel.PCIAddr) (int, error)
+	Created(pf pci.Addr) (int, error)
 	// SetCreated durably records n before the VFs are created.
-	SetCreated(pf kernel.PCIAddr, n int) error
+	SetCreated(pf pci.Addr, n int) error
 }
 
 // Config configures a Manager. Kernel, Provisioned and Log are required.
@@ -54,7 +55,7 @@ type Config struct {
 	Kernel      Kernel
 	Provisioned Provisioned
 	// InUse optionally reports whether a claim or CNI attachment holds a VF, and which.
-	InUse func(addr kernel.PCIAddr) (bool, string)
+	InUse func(addr pci.Addr) (bool, string)
 	// Report optionally receives problems by PF name; see provider.Config.
 	Report func(pf string, err error)
 	// Observe optionally receives the VF count and duration of each scan.
@@ -72,9 +73,9 @@ type Manager struct {
 	binding sync.Map // PCI addresses with a Rebind in progress
 
 	mu       sync.Mutex
-	resizing map[kernel.PCIAddr]bool      // PFs whose VF count is changing
-	reserved map[kernel.PCIAddr]time.Time // time of each VF's last Inspect
-	origins  map[kernel.PCIAddr]origin    // VFs that a claim binds to another driver, until Free
+	resizing map[pci.Addr]bool      // PFs whose VF count is changing
+	reserved map[pci.Addr]time.Time // time of each VF's last Inspect
+	origins  map[pci.Addr]origin    // VFs that a claim binds to another driver, until Free
 }
 
 var (
@@ -86,7 +87,7 @@ var (
 // New returns a Manager that does nothing until Run.
 func New(conf Config) *Manager {
 	if conf.InUse == nil {
-		conf.InUse = func(kernel.PCIAddr) (bool, string) { return false, "" }
+		conf.InUse = func(pci.Addr) (bool, string) { return false, "" }
 	}
 	if conf.Observe == nil {
 		conf.Observe = func(int, time.Duration) {}
@@ -95,7 +96,7 @@ func New(conf Config) *Manager {
 		conf: conf, Loop: provider.New(conf.Spec, provider.Config{
 			Watch: conf.Kernel.Watch, Report: conf.Report, Interval: conf.Interval, Log: conf.Log, LogKey: "pf",
 		}),
-		resizing: map[kernel.PCIAddr]bool{}, reserved: map[kernel.PCIAddr]time.Time{}, origins: map[kernel.PCIAddr]origin{},
+		resizing: map[pci.Addr]bool{}, reserved: map[pci.Addr]time.Time{}, origins: map[pci.Addr]origin{},
 	}
 }
 
@@ -112,7 +113,7 @@ func (m *Manager) Reread(dev device.Device) device.Device {
 	if err != nil || f.Driver == d.Driver {
 		return dev
 	}
-	return fromFunction(f, kernel.Function{Netdevs: []string{d.PFName}})
+	return fromFunction(f, pci.Function{Netdevs: []string{d.PFName}})
 }
 
 // Link finds the VF's link by PCI address.
@@ -137,10 +138,10 @@ func (m *Manager) HostState(dev device.Device, saved device.Saved) kernel.LinkSt
 }
 
 // RDMA implements device.RDMAManager.
-func (m *Manager) RDMA(dev device.Device, saved device.Saved) kernel.RDMADevice {
+func (m *Manager) RDMA(dev device.Device, saved device.Saved) pci.RDMADevice {
 	d, s, err := decode(dev, saved)
 	if err != nil || s.Link == nil || isVFIO(d.Driver) {
-		return kernel.RDMADevice{}
+		return pci.RDMADevice{}
 	}
 	return device.CurrentRDMA(m.conf.Kernel, d.Addr, s.RDMA)
 }
@@ -166,7 +167,7 @@ func (m *Manager) Nodes(dev device.Device) []string {
 }
 
 // hostLink is LinkOf for the host, with the upper links of pods.
-func (m *Manager) hostLink(addr kernel.PCIAddr) (kernel.Link, error) {
+func (m *Manager) hostLink(addr pci.Addr) (kernel.Link, error) {
 	links, err := m.conf.Kernel.HostLinks()
 	if i := slices.IndexFunc(links, func(l kernel.Link) bool { return l.PCI == addr }); i >= 0 {
 		return links[i], err
@@ -176,7 +177,7 @@ func (m *Manager) hostLink(addr kernel.PCIAddr) (kernel.Link, error) {
 
 // keepOrigin makes scans match a VF as it was before its claim. Otherwise a pool that selects vfio-pci
 // would offer it before its allocation row exists, and from Free until the next scan.
-func (m *Manager) keepOrigin(addr kernel.PCIAddr, config v2alpha1.DeviceConfig, s saved) {
+func (m *Manager) keepOrigin(addr pci.Addr, config v2alpha1.DeviceConfig, s saved) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if _, kept := m.origins[addr]; !kept && config.Driver != "" && s.Link != nil {
@@ -185,7 +186,7 @@ func (m *Manager) keepOrigin(addr kernel.PCIAddr, config v2alpha1.DeviceConfig, 
 	}
 }
 
-func (m *Manager) copyOrigins(into map[kernel.PCIAddr]origin) {
+func (m *Manager) copyOrigins(into map[pci.Addr]origin) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	maps.Copy(into, m.origins)

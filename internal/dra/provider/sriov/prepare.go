@@ -16,6 +16,7 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // reserveFor is how long a VF counts as used after Inspect. By then Prepare, which the kubelet limits
@@ -27,11 +28,11 @@ const inspectTimeout = 3 * time.Second
 
 // saved is a VF's state before Setup.
 type saved struct {
-	PF     kernel.PCIAddr    `json:"pf"`
+	PF     pci.Addr          `json:"pf"`
 	VF     *kernel.VF        `json:"vf,omitempty"`     // settings on the PF; nil if not saved
 	Link   *kernel.LinkState `json:"link,omitempty"`   // nil with vfio
 	Driver string            `json:"driver,omitempty"` // Setup or a privileged pod may replace it
-	RDMA   kernel.RDMADevice `json:"rdma,omitzero"`
+	RDMA   pci.RDMADevice    `json:"rdma,omitzero"`
 	Tuning *device.Tuning    `json:"tuning,omitempty"`
 }
 
@@ -70,14 +71,14 @@ func (m *Manager) Inspect(dev device.Device, config v2alpha1.DeviceConfig) (devi
 	return json.Marshal(s)
 }
 
-func (m *Manager) inspect(f kernel.Function, config v2alpha1.DeviceConfig) (saved, error) {
+func (m *Manager) inspect(f pci.Function, config v2alpha1.DeviceConfig) (saved, error) {
 	s := saved{PF: f.PF, Driver: f.Driver}
 	link, err := m.hostLink(f.Addr)
 	if err != nil && !errors.Is(err, kernel.ErrNoLink) {
 		return s, fmt.Errorf("find the link of VF %s: %w", f.Addr, err)
 	}
 	// The VF may have changed since the scan.
-	if err := cmp.Or(fromFunction(f, kernel.Function{}).Check(config), checkUsable(f, link), device.CheckMTU(link, config)); err != nil {
+	if err := cmp.Or(fromFunction(f, pci.Function{}).Check(config), checkUsable(f, link), device.CheckMTU(link, config)); err != nil {
 		return s, err
 	}
 	if s.VF, err = m.saveSettings(f, config); err != nil {
@@ -101,7 +102,7 @@ func (m *Manager) inspect(f kernel.Function, config v2alpha1.DeviceConfig) (save
 }
 
 // saveSettings reads a VF's settings from its PF, which must report those that the claim changes.
-func (m *Manager) saveSettings(f kernel.Function, config v2alpha1.DeviceConfig) (*kernel.VF, error) {
+func (m *Manager) saveSettings(f pci.Function, config v2alpha1.DeviceConfig) (*kernel.VF, error) {
 	settings := device.VFSettings(config, false)
 	if len(settings) == 0 {
 		if vf, err := m.conf.Kernel.VF(f.PF, f.VFID); err == nil {
@@ -124,8 +125,8 @@ func (m *Manager) saveSettings(f kernel.Function, config v2alpha1.DeviceConfig) 
 }
 
 // checkUsable is the test that both discovery and Inspect apply. link is zero if the host has none.
-func checkUsable(f kernel.Function, link kernel.Link) error {
-	if err := fromFunction(f, kernel.Function{}).Check(v2alpha1.DeviceConfig{}); err != nil {
+func checkUsable(f pci.Function, link kernel.Link) error {
+	if err := fromFunction(f, pci.Function{}).Check(v2alpha1.DeviceConfig{}); err != nil {
 		return err
 	}
 	switch use := device.UsedOnHost(link); {
@@ -155,7 +156,7 @@ func (m *Manager) Setup(ctx context.Context, dev device.Device, config v2alpha1.
 	}
 	pf, err := m.conf.Kernel.Function(f.PF)
 	if err != nil {
-		pf = kernel.Function{} // only needed for its name
+		pf = pci.Function{} // only needed for its name
 	}
 	prepared := fromFunction(f, pf)
 	switch { // the link may be in a pod, or on the host under its pod name
@@ -169,7 +170,7 @@ func (m *Manager) Setup(ctx context.Context, dev device.Device, config v2alpha1.
 }
 
 // apply configures a VF and returns its new state.
-func (m *Manager) apply(ctx context.Context, f kernel.Function, config v2alpha1.DeviceConfig) (kernel.Function, error) {
+func (m *Manager) apply(ctx context.Context, f pci.Function, config v2alpha1.DeviceConfig) (pci.Function, error) {
 	for _, setting := range device.VFSettings(config, false) {
 		if err := m.setVF(ctx, f, setting.Write); err != nil {
 			return f, fmt.Errorf("%s: %w", setting.Name, err)
@@ -184,7 +185,7 @@ func (m *Manager) apply(ctx context.Context, f kernel.Function, config v2alpha1.
 // Repair reapplies settings that were lost, for example when the VFs were recreated.
 // It reads each PF once and leaves intact VFs alone.
 func (m *Manager) Repair(ctx context.Context, rows []device.Allocation) error {
-	read := map[kernel.PCIAddr]map[int]kernel.VF{}
+	read := map[pci.Addr]map[int]kernel.VF{}
 	for _, row := range rows {
 		settings := device.VFSettings(row.Config, false)
 		if len(settings) == 0 && row.Config.Driver == "" {
@@ -218,19 +219,19 @@ func (m *Manager) Repair(ctx context.Context, rows []device.Allocation) error {
 }
 
 // function reads a VF that must exist.
-func (m *Manager) function(addr kernel.PCIAddr) (kernel.Function, error) {
+func (m *Manager) function(addr pci.Addr) (pci.Function, error) {
 	f, err := m.conf.Kernel.Function(addr)
 	if err != nil {
-		return kernel.Function{}, fmt.Errorf("find VF %s: %w", addr, err)
+		return pci.Function{}, fmt.Errorf("find VF %s: %w", addr, err)
 	}
 	if f.PF == "" {
-		return kernel.Function{}, fmt.Errorf("PCI device %s is not a VF", addr)
+		return pci.Function{}, fmt.Errorf("PCI device %s is not a VF", addr)
 	}
 	return f, nil
 }
 
 // reserve marks a VF as used, unless its PF is being resized.
-func (m *Manager) reserve(f kernel.Function) error {
+func (m *Manager) reserve(f pci.Function) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.resizing[f.PF] {
@@ -240,7 +241,7 @@ func (m *Manager) reserve(f kernel.Function) error {
 	return nil
 }
 
-func (m *Manager) unreserve(addr kernel.PCIAddr) {
+func (m *Manager) unreserve(addr pci.Addr) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.reserved, addr)
@@ -248,7 +249,7 @@ func (m *Manager) unreserve(addr kernel.PCIAddr) {
 }
 
 // beginResize blocks Inspect for a PF's VFs. It fails if one is reserved.
-func (m *Manager) beginResize(pf kernel.PCIAddr, vfs []kernel.Function) error {
+func (m *Manager) beginResize(pf pci.Addr, vfs []pci.Function) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, vf := range vfs {
@@ -260,7 +261,7 @@ func (m *Manager) beginResize(pf kernel.PCIAddr, vfs []kernel.Function) error {
 	return nil
 }
 
-func (m *Manager) endResize(pf kernel.PCIAddr) {
+func (m *Manager) endResize(pf pci.Addr) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.resizing, pf)

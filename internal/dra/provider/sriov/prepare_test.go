@@ -15,6 +15,7 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // step is one claimed VF.
@@ -104,7 +105,7 @@ func TestFreeOfAnotherDriversClaim(t *testing.T) {
 	want := n.snapshot()
 	n.vfs[vfAddr(pf0, 0)] = kernel.VF{VLAN: 1001}
 	n.updateLink(vfAddr(pf0, 0), func(l *kernel.Link) { l.Name = "sriov0" })
-	n.update(vfAddr(pf0, 0), func(f *kernel.Function) { f.Netdevs = []string{"sriov0"} })
+	n.update(vfAddr(pf0, 0), func(f *pci.Function) { f.Netdevs = []string{"sriov0"} })
 	s := &step{rig: newRig(t, n), dev: vf2(), config: v2alpha1.DeviceConfig{VLAN: 1001}}
 	s.setup()
 	for range 2 {
@@ -167,7 +168,7 @@ func TestPFAtFree(t *testing.T) {
 		t.Errorf("freed without the PF: %v", err)
 	}
 	n.links[pf0] = link
-	n.update(pf0, func(f *kernel.Function) { f.Netdevs = []string{"renamed"} })
+	n.update(pf0, func(f *pci.Function) { f.Netdevs = []string{"renamed"} })
 	s.free()
 	if got := n.snapshot(); got != want {
 		t.Errorf("%s, want %s", got, want)
@@ -197,7 +198,7 @@ func TestLinkIsRestored(t *testing.T) {
 	s.setup()
 	addr := vfAddr(pf0, 0)
 	n.updateLink(addr, func(l *kernel.Link) { l.Name, l.MTU, l.MAC = "net1", 9000, net.HardwareAddr{2, 9, 9, 9, 9, 9} })
-	n.update(addr, func(f *kernel.Function) { f.Netdevs = []string{"net1"} })
+	n.update(addr, func(f *pci.Function) { f.Netdevs = []string{"net1"} })
 	s.setup() // repeated while the link has its pod name
 	if got := s.dev.(Device).KernelIfaceName; got != "ens1f0v0" {
 		t.Errorf("the prepared device is called %s", got)
@@ -250,17 +251,17 @@ func TestInspectRefuses(t *testing.T) {
 		{"in a pod", func(n *node) { n.moveOut(addr) }, v2alpha1.DeviceConfig{}, "no interface in the host's network namespace"},
 		{"gone", func(n *node) { n.removeVFs(pf0) }, v2alpha1.DeviceConfig{}, "find VF 0000:03:00.2"},
 		{
-			"unbound since", func(n *node) { n.update(addr, func(f *kernel.Function) { f.Driver = "" }) },
+			"unbound since", func(n *node) { n.update(addr, func(f *pci.Function) { f.Driver = "" }) },
 			v2alpha1.DeviceConfig{},
 			"no driver",
 		},
 		{
-			"vfio without IOMMU", func(n *node) { n.update(addr, func(f *kernel.Function) { f.Driver = "vfio-pci" }) },
+			"vfio without IOMMU", func(n *node) { n.update(addr, func(f *pci.Function) { f.Driver = "vfio-pci" }) },
 			v2alpha1.DeviceConfig{},
 			"IOMMU",
 		},
 		{
-			"vfio with a name", func(n *node) { n.update(addr, func(f *kernel.Function) { f.Driver = "vfio-pci" }) },
+			"vfio with a name", func(n *node) { n.update(addr, func(f *pci.Function) { f.Driver = "vfio-pci" }) },
 			v2alpha1.DeviceConfig{PodIfName: "net1"},
 			"podIfName",
 		},
@@ -299,7 +300,7 @@ func TestVFIO(t *testing.T) {
 	n := fixture()
 	addr := vfAddr(pf0, 0)
 	n.moveOut(addr)
-	n.update(addr, func(f *kernel.Function) { f.Driver, f.IOMMUGroup = "vfio-pci", "17" })
+	n.update(addr, func(f *pci.Function) { f.Driver, f.IOMMUGroup = "vfio-pci", "17" })
 	s := inspected(t, n, v2alpha1.DeviceConfig{VLAN: 5})
 	s.setup()
 	want := []string{"/dev/vfio/vfio", "/dev/vfio/17"}

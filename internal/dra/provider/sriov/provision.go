@@ -15,13 +15,14 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 	"github.com/weftnet/weft/internal/wake"
 )
 
 // provision starts adjusting each configured PF's VF count and records problems per PF.
 func (r *runner) provision(spec v2alpha1.SRIOVConfig, inv inventory, now time.Time, problems map[string]error) {
 	r.collect(now)
-	seen := map[kernel.PCIAddr]string{}
+	seen := map[pci.Addr]string{}
 	for _, iface := range spec.Ifaces {
 		pf, err := r.pf(iface.IfName, inv)
 		if err != nil {
@@ -45,23 +46,23 @@ func (r *runner) provision(spec v2alpha1.SRIOVConfig, inv inventory, now time.Ti
 }
 
 // pf finds a PF by link name or alternative name.
-func (r *runner) pf(ifName string, inv inventory) (kernel.Function, error) {
+func (r *runner) pf(ifName string, inv inventory) (pci.Function, error) {
 	if f, ok := inv.named(ifName); ok {
 		return f, nil
 	}
 	link, err := r.conf.Kernel.Link(kernel.Namespace{}, ifName)
 	if err != nil {
-		return kernel.Function{}, fmt.Errorf("find interface %s: %w", ifName, err)
+		return pci.Function{}, fmt.Errorf("find interface %s: %w", ifName, err)
 	}
 	f, ok := inv.functions[link.PCI]
 	if !ok || f.PF != "" {
-		return kernel.Function{}, fmt.Errorf("interface %s is not a PCI physical function", ifName)
+		return pci.Function{}, fmt.Errorf("interface %s is not a PCI physical function", ifName)
 	}
 	return f, nil
 }
 
 func (r *runner) provisionPF(
-	iface v2alpha1.SRIOVInterface, pf kernel.Function, vfs []kernel.Function, now time.Time,
+	iface v2alpha1.SRIOVInterface, pf pci.Function, vfs []pci.Function, now time.Time,
 ) error {
 	want := iface.VFCount
 	if _, ok := r.busy[pf.Addr]; ok {
@@ -91,9 +92,9 @@ func (r *runner) provisionPF(
 
 // start changes the VF count in a goroutine, because the sysfs write can block indefinitely and must
 // not delay other PFs.
-func (r *runner) start(iface v2alpha1.SRIOVInterface, pf kernel.Function, vfs []kernel.Function) {
+func (r *runner) start(iface v2alpha1.SRIOVInterface, pf pci.Function, vfs []pci.Function) {
 	r.busy[pf.Addr] = iface.VFCount
-	r.pending[pf.Addr] = &pendingVFs{ready: map[kernel.PCIAddr]bool{}}
+	r.pending[pf.Addr] = &pendingVFs{ready: map[pci.Addr]bool{}}
 	r.working.Go(func() {
 		var err error
 		if pf.NumVFs == 0 {
@@ -119,7 +120,7 @@ func (r *runner) collect(now time.Time) {
 		delete(r.busy, addr)
 		if err == nil {
 			delete(r.retries, addr)
-			r.pending[addr] = &pendingVFs{until: now.Add(settleFor), ready: map[kernel.PCIAddr]bool{}}
+			r.pending[addr] = &pendingVFs{until: now.Add(settleFor), ready: map[pci.Addr]bool{}}
 			continue
 		}
 		delete(r.pending, addr)
@@ -133,7 +134,7 @@ func (r *runner) collect(now time.Time) {
 }
 
 // createVFs creates VFs on a PF that has none.
-func (m *Manager) createVFs(pf kernel.Function, want int) error {
+func (m *Manager) createVFs(pf pci.Function, want int) error {
 	if err := m.conf.Provisioned.SetCreated(pf.Addr, want); err != nil {
 		return err
 	}
@@ -147,7 +148,7 @@ func (m *Manager) createVFs(pf kernel.Function, want int) error {
 }
 
 // mayResize fails unless Weft created the VFs and all are unused.
-func (m *Manager) mayResize(iface v2alpha1.SRIOVInterface, pf kernel.Function, vfs []kernel.Function) error {
+func (m *Manager) mayResize(iface v2alpha1.SRIOVInterface, pf pci.Function, vfs []pci.Function) error {
 	made, err := m.conf.Provisioned.Created(pf.Addr)
 	if err == nil && made == pf.NumVFs {
 		return m.unused(iface, pf, vfs)
@@ -156,7 +157,7 @@ func (m *Manager) mayResize(iface v2alpha1.SRIOVInterface, pf kernel.Function, v
 		"change vfCount, or write 0 to sriov_numvfs", iface.IfName, pf.Addr, pf.NumVFs, iface.VFCount), err)
 }
 
-func (m *Manager) unused(iface v2alpha1.SRIOVInterface, pf kernel.Function, vfs []kernel.Function) error {
+func (m *Manager) unused(iface v2alpha1.SRIOVInterface, pf pci.Function, vfs []pci.Function) error {
 	for _, vf := range vfs {
 		if why := m.inUse(vf); why != "" {
 			return fmt.Errorf("interface %s: PF %s has %d VFs but vfCount is %d; cannot resize while VF %s is in use: %s",
@@ -167,7 +168,7 @@ func (m *Manager) unused(iface v2alpha1.SRIOVInterface, pf kernel.Function, vfs 
 }
 
 // resize recreates all VFs. The kernel changes the count only from or to 0.
-func (m *Manager) resize(iface v2alpha1.SRIOVInterface, pf kernel.Function, vfs []kernel.Function) error {
+func (m *Manager) resize(iface v2alpha1.SRIOVInterface, pf pci.Function, vfs []pci.Function) error {
 	if err := m.beginResize(pf.Addr, vfs); err != nil {
 		return err
 	}
@@ -184,7 +185,7 @@ func (m *Manager) resize(iface v2alpha1.SRIOVInterface, pf kernel.Function, vfs 
 }
 
 // inUse describes a VF's current use, or returns "".
-func (m *Manager) inUse(vf kernel.Function) string {
+func (m *Manager) inUse(vf pci.Function) string {
 	if used, why := m.conf.InUse(vf.Addr); used {
 		return why
 	}
@@ -208,8 +209,8 @@ func (m *Manager) inUse(vf kernel.Function) string {
 // are reported as a problem of the PF.
 func (r *runner) settle(
 	spec v2alpha1.SRIOVConfig, inv inventory, now time.Time, problems map[string]error,
-) map[kernel.PCIAddr]bool {
-	held := map[kernel.PCIAddr]bool{}
+) map[pci.Addr]bool {
+	held := map[pci.Addr]bool{}
 	for addr, f := range r.pending {
 		pf, ok := inv.functions[addr]
 		if _, busy := r.busy[addr]; !busy && (!ok || pf.NumVFs == 0) {
@@ -237,8 +238,8 @@ func (r *runner) settle(
 }
 
 // missing returns the VFs that have never had a link. One whose link moved into a pod is not missing.
-func (f *pendingVFs) missing(vfs []kernel.Function) []kernel.Function {
-	var missing []kernel.Function
+func (f *pendingVFs) missing(vfs []pci.Function) []pci.Function {
+	var missing []pci.Function
 	for _, vf := range vfs {
 		if len(vf.Netdevs) != 0 || isVFIO(vf.Driver) {
 			f.ready[vf.Addr] = true
@@ -250,7 +251,7 @@ func (f *pendingVFs) missing(vfs []kernel.Function) []kernel.Function {
 	return missing
 }
 
-func problem(pf kernel.Function, missing []kernel.Function, lost int) error {
+func problem(pf pci.Function, missing []pci.Function, lost int) error {
 	var unbound, linkless []string
 	for _, vf := range missing {
 		if vf.Driver == "" {
@@ -274,7 +275,7 @@ func problem(pf kernel.Function, missing []kernel.Function, lost int) error {
 }
 
 // nameIn returns a PF's name in the configuration.
-func nameIn(spec v2alpha1.SRIOVConfig, pf kernel.Function) string {
+func nameIn(spec v2alpha1.SRIOVConfig, pf pci.Function) string {
 	for _, iface := range spec.Ifaces {
 		if slices.Contains(pf.Netdevs, iface.IfName) {
 			return iface.IfName

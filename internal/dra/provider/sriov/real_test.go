@@ -16,13 +16,14 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // patience allows for an emulated VM on a busy host.
 const patience = 2 * time.Minute
 
 // realPF returns the VM's kernel and a PF that is up and has no VFs.
-func realPF(t *testing.T) (*kernel.Host, kernel.Function) {
+func realPF(t *testing.T) (*kernel.Host, pci.Function) {
 	t.Helper()
 	if os.Getenv("WEFT_VM") != "1" {
 		t.Skip("needs a kernel with SR-IOV virtual functions: make vm-test runs it in one")
@@ -53,7 +54,7 @@ func realPF(t *testing.T) (*kernel.Host, kernel.Function) {
 		return machine, f
 	}
 	t.Fatal("the machine has no PF")
-	return nil, kernel.Function{}
+	return nil, pci.Function{}
 }
 
 // until waits for an inventory of n VFs with links.

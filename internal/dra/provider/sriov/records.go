@@ -14,7 +14,7 @@ import (
 
 	"github.com/weftnet/weft/internal/dra/record"
 	"github.com/weftnet/weft/internal/host/journal"
-	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 	"github.com/weftnet/weft/internal/host/statedir"
 )
 
@@ -40,7 +40,7 @@ func OpenRecords(stateDir string) (*Records, error) {
 func (r *Records) Close() error { return r.store.Close() }
 
 // Created implements Provisioned. It returns 0 on error, so the VFs are left alone.
-func (r *Records) Created(pf kernel.PCIAddr) (int, error) {
+func (r *Records) Created(pf pci.Addr) (int, error) {
 	state, err := r.store.Read(journal.Key(pf))
 	if errors.Is(err, fs.ErrNotExist) || err == nil && len(state.Intents) == 0 {
 		return 0, nil
@@ -60,7 +60,7 @@ func (r *Records) Created(pf kernel.PCIAddr) (int, error) {
 }
 
 // SetCreated writes a PF's record, or removes it if n is 0.
-func (r *Records) SetCreated(pf kernel.PCIAddr, n int) error {
+func (r *Records) SetCreated(pf pci.Addr, n int) error {
 	ctx, cancel := context.WithTimeout(context.Background(), lockWait)
 	defer cancel()
 	rec, err := r.store.Acquire(ctx, journal.Key(pf))

@@ -25,6 +25,7 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -34,27 +35,27 @@ type node struct {
 	Kernel // VFIO and RDMA are tested on kerneltest.Host, in package claim
 
 	mu        sync.Mutex
-	functions map[kernel.PCIAddr]kernel.Function
-	links     map[kernel.PCIAddr]kernel.Link // those in the host's network namespace
-	vfs       map[kernel.PCIAddr]kernel.VF
+	functions map[pci.Addr]pci.Function
+	links     map[pci.Addr]kernel.Link // those in the host's network namespace
+	vfs       map[pci.Addr]kernel.VF
 	scan      error // returned by Functions
 	gone      bool  // there is no sysfs
 	delay     time.Duration
-	driver    string                      // of VFs that are made
-	refuse    map[kernel.PCIAddr]error    // returned by SetNumVFs
-	stuck     map[kernel.PCIAddr]chan any // where SetNumVFs waits
-	noVLAN    error                       // returned by SetVF
-	noMAC     error                       // returned by Restore for a MAC change
-	writes    []string                    // log of changes
+	driver    string                // of VFs that are made
+	refuse    map[pci.Addr]error    // returned by SetNumVFs
+	stuck     map[pci.Addr]chan any // where SetNumVFs waits
+	noVLAN    error                 // returned by SetVF
+	noMAC     error                 // returned by Restore for a MAC change
+	writes    []string              // log of changes
 	watchers  map[*func()]bool
 	pending   sync.WaitGroup
 }
 
 func newNode() *node {
 	return &node{
-		functions: map[kernel.PCIAddr]kernel.Function{}, links: map[kernel.PCIAddr]kernel.Link{},
-		vfs: map[kernel.PCIAddr]kernel.VF{}, refuse: map[kernel.PCIAddr]error{},
-		stuck: map[kernel.PCIAddr]chan any{}, watchers: map[*func()]bool{}, driver: "mlx5_core",
+		functions: map[pci.Addr]pci.Function{}, links: map[pci.Addr]kernel.Link{},
+		vfs: map[pci.Addr]kernel.VF{}, refuse: map[pci.Addr]error{},
+		stuck: map[pci.Addr]chan any{}, watchers: map[*func()]bool{}, driver: "mlx5_core",
 	}
 }
 
@@ -66,8 +67,8 @@ func fixture() *node {
 	return n
 }
 
-func (n *node) addPF(addr kernel.PCIAddr, name string, total int) {
-	n.functions[addr] = kernel.Function{
+func (n *node) addPF(addr pci.Addr, name string, total int) {
+	n.functions[addr] = pci.Function{
 		Addr: addr, Class: 0x020000, Vendor: "0x15b3", Device: "0x101d", Driver: "mlx5_core", VFID: -1, TotalVFs: total,
 		NUMANode: -1, PCIeRoot: "pci0000:00", Netdevs: []string{name},
 	}
@@ -75,17 +76,17 @@ func (n *node) addPF(addr kernel.PCIAddr, name string, total int) {
 }
 
 // vfAddr is the address of a PF's VF: 0000:03:00.2 is the first of 0000:03:00.0.
-func vfAddr(pf kernel.PCIAddr, id int) kernel.PCIAddr {
-	return kernel.PCIAddr(fmt.Sprintf("%s%02x.%d", string(pf)[:8], (id+2)/8, (id+2)%8))
+func vfAddr(pf pci.Addr, id int) pci.Addr {
+	return pci.Addr(fmt.Sprintf("%s%02x.%d", string(pf)[:8], (id+2)/8, (id+2)%8))
 }
 
-func (n *node) makeVFs(pf kernel.PCIAddr, count int) {
+func (n *node) makeVFs(pf pci.Addr, count int) {
 	f := n.functions[pf]
 	f.NumVFs = count
 	n.functions[pf] = f
 	for id := range count {
 		addr := vfAddr(pf, id)
-		n.functions[addr] = kernel.Function{
+		n.functions[addr] = pci.Function{
 			Addr: addr, Class: 0x020000, Vendor: "0x15b3", Device: "0x101e", Driver: n.driver, PF: pf, VFID: id,
 			NUMANode: -1, PCIeRoot: "pci0000:00",
 		}
@@ -102,7 +103,7 @@ func (n *node) makeVFs(pf kernel.PCIAddr, count int) {
 }
 
 // addLink gives a VF that has a driver its link.
-func (n *node) addLink(addr kernel.PCIAddr) {
+func (n *node) addLink(addr pci.Addr) {
 	f, ok := n.functions[addr]
 	if !ok || f.Driver == "" || isVFIO(f.Driver) || len(f.Netdevs) != 0 {
 		return
@@ -117,18 +118,18 @@ func (n *node) addLink(addr kernel.PCIAddr) {
 }
 
 // moveOut takes a link out of the host's network namespace.
-func (n *node) moveOut(addr kernel.PCIAddr) {
-	n.update(addr, func(f *kernel.Function) { f.Netdevs = nil })
+func (n *node) moveOut(addr pci.Addr) {
+	n.update(addr, func(f *pci.Function) { f.Netdevs = nil })
 	delete(n.links, addr)
 }
 
-func (n *node) update(addr kernel.PCIAddr, f func(*kernel.Function)) {
+func (n *node) update(addr pci.Addr, f func(*pci.Function)) {
 	function := n.functions[addr]
 	f(&function)
 	n.functions[addr] = function
 }
 
-func (n *node) updateLink(addr kernel.PCIAddr, f func(*kernel.Link)) {
+func (n *node) updateLink(addr pci.Addr, f func(*kernel.Link)) {
 	link := n.links[addr]
 	f(&link)
 	n.links[addr] = link
@@ -145,7 +146,7 @@ func (n *node) change(f func()) {
 	}
 }
 
-func (n *node) removeVFs(pf kernel.PCIAddr) {
+func (n *node) removeVFs(pf pci.Addr) {
 	for addr, f := range n.functions {
 		if f.PF == pf {
 			delete(n.functions, addr)
@@ -153,19 +154,19 @@ func (n *node) removeVFs(pf kernel.PCIAddr) {
 			delete(n.vfs, addr)
 		}
 	}
-	n.update(pf, func(f *kernel.Function) { f.NumVFs = 0 })
+	n.update(pf, func(f *pci.Function) { f.NumVFs = 0 })
 }
 
-func (n *node) Functions() ([]kernel.Function, error) {
+func (n *node) Functions() ([]pci.Function, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.gone {
 		return nil, fs.ErrNotExist
 	}
-	return slices.SortedFunc(maps.Values(n.functions), func(a, b kernel.Function) int { return cmp.Compare(a.Addr, b.Addr) }), n.scan
+	return slices.SortedFunc(maps.Values(n.functions), func(a, b pci.Function) int { return cmp.Compare(a.Addr, b.Addr) }), n.scan
 }
 
-func (n *node) Function(addr kernel.PCIAddr) (kernel.Function, error) {
+func (n *node) Function(addr pci.Addr) (pci.Function, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	f, ok := n.functions[addr]
@@ -175,7 +176,7 @@ func (n *node) Function(addr kernel.PCIAddr) (kernel.Function, error) {
 	return f, nil
 }
 
-func (n *node) SetNumVFs(pf kernel.PCIAddr, count int) error {
+func (n *node) SetNumVFs(pf pci.Addr, count int) error {
 	n.mu.Lock()
 	stuck := n.stuck[pf]
 	n.mu.Unlock()
@@ -213,7 +214,7 @@ func (n *node) Link(_ kernel.Namespace, name string) (kernel.Link, error) {
 	return kernel.Link{}, fmt.Errorf("find %s: %w", name, kernel.ErrNoLink)
 }
 
-func (n *node) LinkOf(ns kernel.Namespace, addr kernel.PCIAddr) (kernel.Link, error) {
+func (n *node) LinkOf(ns kernel.Namespace, addr pci.Addr) (kernel.Link, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	l, ok := n.links[addr]
@@ -245,7 +246,7 @@ func (n *node) Restore(_ kernel.Namespace, index int, want kernel.LinkState) (ke
 		}
 		l.Name, l.AltNames, l.MAC, l.MTU, l.Up, l.Addrs = want.Name, want.AltNames, want.MAC, want.MTU, want.Up, nil
 		n.links[addr] = l
-		n.update(addr, func(f *kernel.Function) { f.Netdevs = []string{l.Name} })
+		n.update(addr, func(f *pci.Function) { f.Netdevs = []string{l.Name} })
 		return l, clash
 	}
 	return kernel.Link{}, kernel.ErrNoLink
@@ -260,7 +261,7 @@ func (n *node) HostLinks() ([]kernel.Link, error) {
 	return slices.Collect(maps.Values(n.links)), nil
 }
 
-func (n *node) VF(pf kernel.PCIAddr, id int) (kernel.VF, error) {
+func (n *node) VF(pf pci.Addr, id int) (kernel.VF, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if _, ok := n.links[pf]; !ok {
@@ -269,7 +270,7 @@ func (n *node) VF(pf kernel.PCIAddr, id int) (kernel.VF, error) {
 	return n.vfs[vfAddr(pf, id)], nil
 }
 
-func (n *node) VFs(pf kernel.PCIAddr) (map[int]kernel.VF, error) {
+func (n *node) VFs(pf pci.Addr) (map[int]kernel.VF, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if _, ok := n.links[pf]; !ok {
@@ -284,7 +285,7 @@ func (n *node) VFs(pf kernel.PCIAddr) (map[int]kernel.VF, error) {
 	return all, nil
 }
 
-func (n *node) SetVF(pf kernel.PCIAddr, id int, change kernel.VFChange) error {
+func (n *node) SetVF(pf pci.Addr, id int, change kernel.VFChange) error {
 	before, err := n.VF(pf, id)
 	if err != nil {
 		return err
@@ -323,16 +324,16 @@ func (n *node) written() []string {
 // made is a Provisioned in memory.
 type made struct {
 	mu sync.Mutex
-	n  map[kernel.PCIAddr]int
+	n  map[pci.Addr]int
 }
 
-func (m *made) Created(pf kernel.PCIAddr) (int, error) {
+func (m *made) Created(pf pci.Addr) (int, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.n[pf], nil
 }
 
-func (m *made) SetCreated(pf kernel.PCIAddr, n int) error {
+func (m *made) SetCreated(pf pci.Addr, n int) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.n[pf] = n
@@ -350,12 +351,12 @@ type rig struct {
 	published [][]device.Device
 	problems  map[string]string
 	reports   int
-	used      map[kernel.PCIAddr]string
+	used      map[pci.Addr]string
 }
 
 func newRig(t testing.TB, n *node, ifaces ...v2alpha1.SRIOVInterface) *rig {
 	t.Helper()
-	r := &rig{t: t, node: n, made: &made{n: map[kernel.PCIAddr]int{}}, problems: map[string]string{}, used: map[kernel.PCIAddr]string{}}
+	r := &rig{t: t, node: n, made: &made{n: map[pci.Addr]int{}}, problems: map[string]string{}, used: map[pci.Addr]string{}}
 	r.Manager = New(Config{
 		Spec: v2alpha1.SRIOVConfig{Enabled: true, Ifaces: ifaces}, Kernel: n, Provisioned: r.made,
 		Log: slog.New(slog.DiscardHandler),
@@ -367,7 +368,7 @@ func newRig(t testing.TB, n *node, ifaces ...v2alpha1.SRIOVInterface) *rig {
 				r.problems[pf] = err.Error()
 			}
 		},
-		InUse: func(addr kernel.PCIAddr) (bool, string) {
+		InUse: func(addr pci.Addr) (bool, string) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			return r.used[addr] != "", r.used[addr]
@@ -416,7 +417,7 @@ func (r *rig) problem(pf string) string {
 	return r.problems[pf]
 }
 
-func (r *rig) use(addr kernel.PCIAddr, why string) {
+func (r *rig) use(addr pci.Addr, why string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.used[addr] = why

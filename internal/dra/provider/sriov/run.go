@@ -14,6 +14,7 @@ import (
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/provider"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // settleFor is how long new VFs may take to get their drivers and links.
@@ -23,19 +24,19 @@ const settleFor = 10 * time.Second
 type runner struct {
 	*Manager
 
-	devices []device.Device                // result of the last successful scan
-	busy    map[kernel.PCIAddr]int         // PFs being changed, with the target count
-	pending map[kernel.PCIAddr]*pendingVFs // PFs whose new VFs are not all ready
-	retries map[kernel.PCIAddr]retry
+	devices []device.Device          // result of the last successful scan
+	busy    map[pci.Addr]int         // PFs being changed, with the target count
+	pending map[pci.Addr]*pendingVFs // PFs whose new VFs are not all ready
+	retries map[pci.Addr]retry
 	working sync.WaitGroup
 
-	finished map[kernel.PCIAddr]error // results for busy PFs; guarded by mu
+	finished map[pci.Addr]error // results for busy PFs; guarded by mu
 }
 
 // pendingVFs tracks the new VFs of one PF.
 type pendingVFs struct {
 	until time.Time
-	ready map[kernel.PCIAddr]bool // VFs that have had a link or VFIO driver
+	ready map[pci.Addr]bool // VFs that have had a link or VFIO driver
 }
 
 type retry struct {
@@ -49,8 +50,8 @@ type retry struct {
 func (m *Manager) Run(ctx context.Context, publish func([]device.Device)) error {
 	r := &runner{
 		Manager: m,
-		busy:    map[kernel.PCIAddr]int{}, pending: map[kernel.PCIAddr]*pendingVFs{}, retries: map[kernel.PCIAddr]retry{},
-		finished: map[kernel.PCIAddr]error{},
+		busy:    map[pci.Addr]int{}, pending: map[pci.Addr]*pendingVFs{}, retries: map[pci.Addr]retry{},
+		finished: map[pci.Addr]error{},
 	}
 	defer r.working.Wait()
 	m.Scan(ctx, r.scan, publish)
@@ -63,7 +64,7 @@ func (r *runner) scan(spec v2alpha1.SRIOVConfig) provider.Result {
 		return provider.Result{}
 	}
 	now := time.Now()
-	origins := map[kernel.PCIAddr]origin{}
+	origins := map[pci.Addr]origin{}
 	r.copyOrigins(origins) // before and after, because a claim can start or end during the scan
 	functions, err := r.conf.Kernel.Functions()
 	r.copyOrigins(origins)
@@ -81,7 +82,7 @@ func (r *runner) scan(spec v2alpha1.SRIOVConfig) provider.Result {
 	if links, err := r.conf.Kernel.HostLinks(); err != nil {
 		problems[""] = errors.Join(problems[""], err)
 	} else {
-		inv.links = make(map[kernel.PCIAddr]kernel.Link, len(links))
+		inv.links = make(map[pci.Addr]kernel.Link, len(links))
 		for _, link := range links {
 			if _, seen := inv.links[link.PCI]; !seen || link.Name == first(inv.functions[link.PCI].Netdevs) { // the uplink, not a representor
 				inv.links[link.PCI] = link

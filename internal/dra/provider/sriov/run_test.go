@@ -15,9 +15,10 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
-const pf0 kernel.PCIAddr = "0000:03:00.0"
+const pf0 pci.Addr = "0000:03:00.0"
 
 func iface(name string, count int) v2alpha1.SRIOVInterface {
 	return v2alpha1.SRIOVInterface{IfName: name, VFCount: count}
@@ -115,7 +116,7 @@ func TestUnboundVFs(t *testing.T) {
 		r.expectProblem("ens1f0", "0000:03:00.2, 0000:03:00.3", "sriov_drivers_autoprobe")
 		n.change(func() {
 			for id := range 2 {
-				n.update(vfAddr(pf0, id), func(f *kernel.Function) { f.Driver = "vfio-pci" })
+				n.update(vfAddr(pf0, id), func(f *pci.Function) { f.Driver = "vfio-pci" })
 			}
 		})
 		later(time.Second)
@@ -210,10 +211,10 @@ func TestNoSysfs(t *testing.T) {
 
 func TestOtherPCIFunctions(t *testing.T) {
 	n := fixture()
-	n.update(vfAddr(pf0, 0), func(f *kernel.Function) { f.Class = 0x020700 })
-	n.update(vfAddr(pf0, 1), func(f *kernel.Function) { f.Driver, f.Netdevs = "vfio-pci", nil })
-	n.update(vfAddr(pf0, 2), func(f *kernel.Function) { f.Driver, f.Netdevs = "", nil })
-	n.functions["0000:01:00.0"] = kernel.Function{Addr: "0000:01:00.0", Class: 0x030000}
+	n.update(vfAddr(pf0, 0), func(f *pci.Function) { f.Class = 0x020700 })
+	n.update(vfAddr(pf0, 1), func(f *pci.Function) { f.Driver, f.Netdevs = "vfio-pci", nil })
+	n.update(vfAddr(pf0, 2), func(f *pci.Function) { f.Driver, f.Netdevs = "", nil })
+	n.functions["0000:01:00.0"] = pci.Function{Addr: "0000:01:00.0", Class: 0x030000}
 	n.scan = errors.New("read class of 0000:09:00.0: input/output error")
 	bubble(t, n, func(r *rig) {
 		r.expect("0000-03-00-3= 0000-03-00-4= 0000-03-00-5=ens1f0v3")
@@ -232,7 +233,7 @@ func TestRescan(t *testing.T) {
 		})
 		later(5 * time.Second)
 		r.expect("0000-03-00-2=ens1f0v0 0000-03-00-3=ens1f0v1 0000-03-00-4=ens1f0v2 0000-03-00-6=ens1f0v4")
-		n.change(func() { n.update(pf0, func(f *kernel.Function) { f.Netdevs = []string{"ens1f0np0"} }) })
+		n.change(func() { n.update(pf0, func(f *pci.Function) { f.Netdevs = []string{"ens1f0np0"} }) })
 		later(5 * time.Second)
 		r.mu.Lock()
 		pf := r.published[len(r.published)-1][0].(Device).PFName
@@ -292,10 +293,10 @@ func TestVFCountChanges(t *testing.T) {
 			"vfio", func(r *rig) {
 				r.node.change(func() {
 					r.node.moveOut(first)
-					r.node.update(first, func(f *kernel.Function) { f.Driver = "vfio-pci" })
+					r.node.update(first, func(f *pci.Function) { f.Driver = "vfio-pci" })
 				})
 			}, func(r *rig) {
-				r.node.change(func() { r.node.update(first, func(f *kernel.Function) { f.Driver = "" }) })
+				r.node.change(func() { r.node.update(first, func(f *pci.Function) { f.Driver = "" }) })
 			},
 			"bound to vfio-pci",
 		},

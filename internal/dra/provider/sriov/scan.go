@@ -9,6 +9,7 @@ import (
 
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // ethernet is the PCI class of Ethernet controllers, without the programming interface. InfiniBand
@@ -17,17 +18,17 @@ const ethernet = 0x0200
 
 // inventory is one scan of sysfs, indexed by PCI address.
 type inventory struct {
-	functions map[kernel.PCIAddr]kernel.Function
-	vfs       map[kernel.PCIAddr][]kernel.Function // the Ethernet VFs of each PF
-	count     int                                  // total number of Ethernet VFs
-	links     map[kernel.PCIAddr]kernel.Link       // on the host; nil if unknown
-	origins   map[kernel.PCIAddr]origin
+	functions map[pci.Addr]pci.Function
+	vfs       map[pci.Addr][]pci.Function // the Ethernet VFs of each PF
+	count     int                         // total number of Ethernet VFs
+	links     map[pci.Addr]kernel.Link    // on the host; nil if unknown
+	origins   map[pci.Addr]origin
 }
 
-func newInventory(functions []kernel.Function) inventory {
+func newInventory(functions []pci.Function) inventory {
 	inv := inventory{
-		functions: make(map[kernel.PCIAddr]kernel.Function, len(functions)),
-		vfs:       map[kernel.PCIAddr][]kernel.Function{},
+		functions: make(map[pci.Addr]pci.Function, len(functions)),
+		vfs:       map[pci.Addr][]pci.Function{},
 	}
 	for _, f := range functions {
 		inv.functions[f.Addr] = f
@@ -40,17 +41,17 @@ func newInventory(functions []kernel.Function) inventory {
 }
 
 // named finds the PF with a link of that name.
-func (inv inventory) named(ifName string) (kernel.Function, bool) {
+func (inv inventory) named(ifName string) (pci.Function, bool) {
 	for _, f := range inv.functions {
 		if f.PF == "" && slices.Contains(f.Netdevs, ifName) {
 			return f, true
 		}
 	}
-	return kernel.Function{}, false
+	return pci.Function{}, false
 }
 
 // devices returns the VFs that are not held, sorted by address.
-func (inv inventory) devices(held map[kernel.PCIAddr]bool) []device.Device {
+func (inv inventory) devices(held map[pci.Addr]bool) []device.Device {
 	devices := make([]device.Device, 0, inv.count)
 	for pf, vfs := range inv.vfs {
 		for _, vf := range vfs {

@@ -18,6 +18,7 @@ import (
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // everySetting gives each VF setting a value that a new VF does not have.
@@ -89,7 +90,7 @@ func TestMACOfATrustedVFIsRestored(t *testing.T) {
 // noTrust is a PF whose driver does not report trust.
 type noTrust struct{ *kerneltest.Host }
 
-func (n noTrust) VF(pf kernel.PCIAddr, id int) (kernel.VF, error) {
+func (n noTrust) VF(pf pci.Addr, id int) (kernel.VF, error) {
 	vf, err := n.Host.VF(pf, id)
 	vf.Trust = nil
 	return vf, err

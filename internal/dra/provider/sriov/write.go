@@ -12,13 +12,14 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 	"github.com/weftnet/weft/internal/wake"
 )
 
 // driverTimeout limits waits for a NIC driver: a VF reset, a bind, or a new link.
 const driverTimeout = 10 * time.Second
 
-func (m *Manager) setVF(ctx context.Context, f kernel.Function, change kernel.VFChange) error {
+func (m *Manager) setVF(ctx context.Context, f pci.Function, change kernel.VFChange) error {
 	err := retryDuringReset(ctx, func() error { return m.conf.Kernel.SetVF(f.PF, f.VFID, change) })
 	if errors.Is(err, syscall.EOPNOTSUPP) {
 		return fmt.Errorf("PF %s does not support this setting, or not in switchdev mode; remove the parameter or put the PF in legacy mode: %w", f.PF, err)
@@ -26,7 +27,7 @@ func (m *Manager) setVF(ctx context.Context, f kernel.Function, change kernel.VF
 	return err
 }
 
-func (m *Manager) readVF(ctx context.Context, f kernel.Function) (vf kernel.VF, err error) {
+func (m *Manager) readVF(ctx context.Context, f pci.Function) (vf kernel.VF, err error) {
 	err = retryDuringReset(ctx, func() error {
 		vf, err = m.conf.Kernel.VF(f.PF, f.VFID)
 		return err
@@ -51,7 +52,7 @@ func retryDuringReset(ctx context.Context, call func() error) error {
 
 // rebind changes a VF's driver and returns its new state. The kernel call cannot be
 // cancelled, so it may outlive rebind; further attempts fail until it has returned.
-func (m *Manager) rebind(ctx context.Context, addr kernel.PCIAddr, driver string) (kernel.Function, error) {
+func (m *Manager) rebind(ctx context.Context, addr pci.Addr, driver string) (pci.Function, error) {
 	if _, running := m.binding.LoadOrStore(addr, true); !running {
 		done := make(chan error, 1)
 		go func() {
@@ -62,7 +63,7 @@ func (m *Manager) rebind(ctx context.Context, addr kernel.PCIAddr, driver string
 		select {
 		case err := <-done:
 			if err != nil {
-				return kernel.Function{}, err
+				return pci.Function{}, err
 			}
 			return m.function(addr)
 		case <-time.After(driverTimeout):
@@ -70,7 +71,7 @@ func (m *Manager) rebind(ctx context.Context, addr kernel.PCIAddr, driver string
 		}
 	}
 	if isVFIO(driver) {
-		return kernel.Function{}, fmt.Errorf("timed out binding VF %s to %s; its network driver is slow to release it, see the kernel log", addr, driver)
+		return pci.Function{}, fmt.Errorf("timed out binding VF %s to %s; its network driver is slow to release it, see the kernel log", addr, driver)
 	}
-	return kernel.Function{}, fmt.Errorf("timed out binding VF %s to %s; stop any process that has its /dev/vfio node open", addr, driver)
+	return pci.Function{}, fmt.Errorf("timed out binding VF %s to %s; stop any process that has its /dev/vfio node open", addr, driver)
 }

@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // macError is a VF driver's response when its PF rejects a MAC address, as in Linux's
@@ -23,7 +24,7 @@ func (f *function) macError() error {
 }
 
 // Switchdev puts a PF in switchdev mode.
-func (h *Host) Switchdev(pf kernel.PCIAddr) {
+func (h *Host) Switchdev(pf pci.Addr) {
 	h.change(func() { h.mustFunction(pf).switchdev = true })
 }
 
@@ -36,7 +37,7 @@ func (f *function) vlanError(change kernel.VFChange) error {
 }
 
 // CheckVFIO fakes the kernel.Host method.
-func (h *Host) CheckVFIO(f kernel.Function) error {
+func (h *Host) CheckVFIO(f pci.Function) error {
 	if f.IOMMUGroup == "" {
 		return fmt.Errorf("%s has no IOMMU group", f.Addr)
 	}
@@ -44,7 +45,7 @@ func (h *Host) CheckVFIO(f kernel.Function) error {
 }
 
 // Rebind fakes the kernel.Host method. Fail and Block see its two steps, "Unbind" and "Bind".
-func (h *Host) Rebind(addr kernel.PCIAddr, driver string) error {
+func (h *Host) Rebind(addr pci.Addr, driver string) error {
 	f, err := h.Function(addr)
 	if err != nil || f.Driver == driver {
 		return err

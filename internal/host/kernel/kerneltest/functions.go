@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 const vfio = "vfio-pci"
@@ -40,7 +41,7 @@ func (h *Host) probe(f *function) {
 }
 
 // unlink deletes a function's link from any namespace.
-func (h *Host) unlink(addr kernel.PCIAddr) {
+func (h *Host) unlink(addr pci.Addr) {
 	for _, n := range h.namespaces {
 		if l := n.of(addr); l != nil {
 			delete(n.links, l.Index)
@@ -48,7 +49,7 @@ func (h *Host) unlink(addr kernel.PCIAddr) {
 	}
 }
 
-func (h *Host) linkOf(addr kernel.PCIAddr) *link {
+func (h *Host) linkOf(addr pci.Addr) *link {
 	for _, n := range h.namespaces {
 		if l := n.of(addr); l != nil {
 			return l
@@ -58,7 +59,7 @@ func (h *Host) linkOf(addr kernel.PCIAddr) *link {
 }
 
 // Bind binds an unbound function. vfio-pci requires an IOMMU group.
-func (h *Host) Bind(addr kernel.PCIAddr, driver string) error {
+func (h *Host) Bind(addr pci.Addr, driver string) error {
 	var err error
 	h.change(func() {
 		f := h.mustFunction(addr)
@@ -79,7 +80,7 @@ func (h *Host) Bind(addr kernel.PCIAddr, driver string) error {
 }
 
 // Unbind removes a function's driver and link, and a PF's VFs.
-func (h *Host) Unbind(addr kernel.PCIAddr) error {
+func (h *Host) Unbind(addr pci.Addr) error {
 	var err error
 	h.change(func() {
 		f := h.mustFunction(addr)
@@ -94,7 +95,7 @@ func (h *Host) Unbind(addr kernel.PCIAddr) error {
 	return err
 }
 
-func (h *Host) removeVFs(pf kernel.PCIAddr) {
+func (h *Host) removeVFs(pf pci.Addr) {
 	for addr, f := range h.functions {
 		if f.PF == pf {
 			h.unlink(addr)
@@ -114,7 +115,7 @@ func (h *Host) numVFs(pf *function) int {
 }
 
 // sysfsView returns a function as sysfs would show it.
-func (h *Host) sysfsView(f *function) kernel.Function {
+func (h *Host) sysfsView(f *function) pci.Function {
 	s := f.Function
 	s.NumVFs, s.Netdevs = h.numVFs(f), nil
 	if h.rdmaNamespace(f) != h.host() {
@@ -127,9 +128,9 @@ func (h *Host) sysfsView(f *function) kernel.Function {
 }
 
 // Functions fakes the kernel.Host method.
-func (h *Host) Functions() ([]kernel.Function, error) {
+func (h *Host) Functions() ([]pci.Function, error) {
 	h.mu.Lock()
-	var all []kernel.Function
+	var all []pci.Function
 	for _, f := range h.functions {
 		all = append(all, h.sysfsView(f))
 	}
@@ -139,21 +140,21 @@ func (h *Host) Functions() ([]kernel.Function, error) {
 }
 
 // Function fakes the kernel.Host method.
-func (h *Host) Function(addr kernel.PCIAddr) (kernel.Function, error) {
+func (h *Host) Function(addr pci.Addr) (pci.Function, error) {
 	if err := h.call("Function", string(addr)); err != nil {
-		return kernel.Function{}, err
+		return pci.Function{}, err
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	f, ok := h.functions[addr]
 	if !ok {
-		return kernel.Function{}, fmt.Errorf("read PCI function %s: %w", addr, fs.ErrNotExist)
+		return pci.Function{}, fmt.Errorf("read PCI function %s: %w", addr, fs.ErrNotExist)
 	}
 	return h.sysfsView(f), nil
 }
 
 // SetNumVFs fakes the kernel.Host method.
-func (h *Host) SetNumVFs(pf kernel.PCIAddr, n int) error {
+func (h *Host) SetNumVFs(pf pci.Addr, n int) error {
 	if err := h.call("SetNumVFs", string(pf), fmt.Sprint(n)); err != nil {
 		return err
 	}
@@ -166,7 +167,7 @@ func (h *Host) SetNumVFs(pf kernel.PCIAddr, n int) error {
 	return nil
 }
 
-func (h *Host) setNumVFs(addr kernel.PCIAddr, n int) error {
+func (h *Host) setNumVFs(addr pci.Addr, n int) error {
 	pf, ok := h.functions[addr]
 	switch {
 	case !ok || pf.TotalVFs == 0:
@@ -187,7 +188,7 @@ func (h *Host) setNumVFs(addr kernel.PCIAddr, n int) error {
 	}
 	for id := range n {
 		vf := VFAddr(addr, id)
-		f := &function{Function: kernel.Function{
+		f := &function{Function: pci.Function{
 			Addr: vf, Class: pf.Class, Vendor: pf.Vendor, Device: "0x10ca", Driver: pf.Driver + "vf", PF: addr, VFID: id,
 			NUMANode: pf.NUMANode, PCIeRoot: pf.PCIeRoot,
 		}, name: fmt.Sprintf("%sv%d", pf.name, id), mac: macOf(vf)}
@@ -202,7 +203,7 @@ func (h *Host) setNumVFs(addr kernel.PCIAddr, n int) error {
 }
 
 // vf finds a VF. Its PF's link must be in the host namespace.
-func (h *Host) vf(pf kernel.PCIAddr, id int) (*function, error) {
+func (h *Host) vf(pf pci.Addr, id int) (*function, error) {
 	if _, ok := h.functions[pf]; !ok {
 		return nil, fs.ErrNotExist
 	}
@@ -218,7 +219,7 @@ func (h *Host) vf(pf kernel.PCIAddr, id int) (*function, error) {
 }
 
 // VF fakes the kernel.Host method.
-func (h *Host) VF(pf kernel.PCIAddr, vf int) (kernel.VF, error) {
+func (h *Host) VF(pf pci.Addr, vf int) (kernel.VF, error) {
 	if err := h.call("VF", string(pf), fmt.Sprint(vf)); err != nil {
 		return kernel.VF{}, err
 	}
@@ -239,7 +240,7 @@ func (f *function) settings() kernel.VF {
 }
 
 // VFs fakes the kernel.Host method.
-func (h *Host) VFs(pf kernel.PCIAddr) (map[int]kernel.VF, error) {
+func (h *Host) VFs(pf pci.Addr) (map[int]kernel.VF, error) {
 	if err := h.call("VFs", string(pf)); err != nil {
 		return nil, err
 	}
@@ -258,7 +259,7 @@ func (h *Host) VFs(pf kernel.PCIAddr) (map[int]kernel.VF, error) {
 }
 
 // SetVF fakes the kernel.Host method.
-func (h *Host) SetVF(pf kernel.PCIAddr, vf int, change kernel.VFChange) error {
+func (h *Host) SetVF(pf pci.Addr, vf int, change kernel.VFChange) error {
 	if err := h.call("SetVF", string(pf), fmt.Sprint(vf)); err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	"sync"
 
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // Host is an in-memory kernel.Host. It needs no privileges, is safe for concurrent use and works
@@ -21,7 +22,7 @@ import (
 // Unlike a real kernel, it probes drivers and cleans up namespaces synchronously.
 type Host struct {
 	mu         sync.Mutex
-	functions  map[kernel.PCIAddr]*function
+	functions  map[pci.Addr]*function
 	namespaces map[string]*namespace // by path; the host's is ""
 	lastID     uint64
 	watchers   map[*func()]bool
@@ -31,13 +32,13 @@ type Host struct {
 	calls      []string
 
 	exclusiveRDMA bool
-	rdmaDevices   []kernel.RDMAInfo
+	rdmaDevices   []pci.RDMAInfo
 	step          func(method string)
 }
 
 // function is a PCI function. Netdevs and NumVFs are computed by sysfsView.
 type function struct {
-	kernel.Function
+	pci.Function
 	name  string // link name to use when probing
 	mac   net.HardwareAddr
 	late  bool // see DelayLinks
@@ -72,7 +73,7 @@ const hostID = 4026531840
 // NewHost returns a machine with only the host namespace and lo.
 func NewHost() *Host {
 	m := &Host{
-		functions: map[kernel.PCIAddr]*function{}, namespaces: map[string]*namespace{}, lastID: hostID - 1,
+		functions: map[pci.Addr]*function{}, namespaces: map[string]*namespace{}, lastID: hostID - 1,
 		watchers: map[*func()]bool{}, blocks: map[string]<-chan struct{}{}, counts: map[string]int{},
 	}
 	m.AddNamespace("")
@@ -80,9 +81,9 @@ func NewHost() *Host {
 }
 
 // AddPF adds an igb function whose link is up. With totalVFs 0 it has no SR-IOV.
-func (h *Host) AddPF(addr kernel.PCIAddr, name string, totalVFs int) {
+func (h *Host) AddPF(addr pci.Addr, name string, totalVFs int) {
 	h.change(func() {
-		f := &function{Function: kernel.Function{
+		f := &function{Function: pci.Function{
 			Addr: addr, Class: 0x020000, Vendor: "0x8086", Device: "0x10c9", Driver: "igb", VFID: -1,
 			TotalVFs: totalVFs, NUMANode: -1, PCIeRoot: "pci" + string(addr[:5]) + "00",
 		}, name: name, mac: macOf(addr)}
@@ -92,18 +93,18 @@ func (h *Host) AddPF(addr kernel.PCIAddr, name string, totalVFs int) {
 }
 
 // VFAddr returns a VF's address using igb's offset (0x80) and stride (2).
-func VFAddr(pf kernel.PCIAddr, vf int) kernel.PCIAddr {
+func VFAddr(pf pci.Addr, vf int) pci.Addr {
 	var domain, bus, dev, fn int
 	if _, err := fmt.Sscanf(string(pf), "%x:%x:%x.%x", &domain, &bus, &dev, &fn); err != nil {
 		panic(fmt.Sprintf("PCI address %q: %v", pf, err))
 	}
 	routing := bus<<8 | dev<<3 | fn
 	routing += 0x80 + 2*vf
-	return kernel.PCIAddr(fmt.Sprintf("%04x:%02x:%02x.%x", domain, routing>>8, routing>>3&0x1f, routing&7))
+	return pci.Addr(fmt.Sprintf("%04x:%02x:%02x.%x", domain, routing>>8, routing>>3&0x1f, routing&7))
 }
 
 // macOf derives a MAC address from a PCI address.
-func macOf(addr kernel.PCIAddr) net.HardwareAddr {
+func macOf(addr pci.Addr) net.HardwareAddr {
 	sum := uint32(2166136261)
 	for _, b := range []byte(addr) {
 		sum = (sum ^ uint32(b)) * 16777619
@@ -112,7 +113,7 @@ func macOf(addr kernel.PCIAddr) net.HardwareAddr {
 }
 
 // ChangeFunction edits a function's properties.
-func (h *Host) ChangeFunction(addr kernel.PCIAddr, f func(*kernel.Function)) {
+func (h *Host) ChangeFunction(addr pci.Addr, f func(*pci.Function)) {
 	h.change(func() { f(&h.mustFunction(addr).Function) })
 }
 
@@ -137,7 +138,7 @@ func (h *Host) AddLink(ns kernel.Namespace, l kernel.Link) kernel.Link {
 }
 
 // RenamePF renames a function's link on the host.
-func (h *Host) RenamePF(addr kernel.PCIAddr, name string) {
+func (h *Host) RenamePF(addr pci.Addr, name string) {
 	h.change(func() {
 		f := h.mustFunction(addr)
 		f.name = name
@@ -180,10 +181,10 @@ func (h *Host) DestroyNamespace(path string) {
 }
 
 // DelayLinks delays the links of a PF's future VFs until Appear.
-func (h *Host) DelayLinks(pf kernel.PCIAddr) { h.change(func() { h.mustFunction(pf).late = true }) }
+func (h *Host) DelayLinks(pf pci.Addr) { h.change(func() { h.mustFunction(pf).late = true }) }
 
 // Appear creates the link of a VF delayed by DelayLinks.
-func (h *Host) Appear(vf kernel.PCIAddr) {
+func (h *Host) Appear(vf pci.Addr) {
 	h.change(func() {
 		f := h.mustFunction(vf)
 		f.awake = true
@@ -255,7 +256,7 @@ func (h *Host) Watch(ctx context.Context, changed func()) error {
 
 func (h *Host) host() *namespace { return h.namespaces[""] }
 
-func (h *Host) mustFunction(addr kernel.PCIAddr) *function {
+func (h *Host) mustFunction(addr pci.Addr) *function {
 	f, ok := h.functions[addr]
 	if !ok {
 		panic(fmt.Sprintf("no PCI function %s", addr))

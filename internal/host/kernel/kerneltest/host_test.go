@@ -11,9 +11,10 @@ import (
 
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
-const pf = kernel.PCIAddr("0000:03:00.0")
+const pf = pci.Addr("0000:03:00.0")
 
 func hostWithPF(t *testing.T) *kerneltest.Host {
 	t.Helper()

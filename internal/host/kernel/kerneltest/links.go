@@ -16,6 +16,7 @@ import (
 	"syscall"
 
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // add puts a link into the namespace. It keeps its index unless that is taken there.
@@ -39,7 +40,7 @@ func (n *namespace) named(name string) *link {
 	return nil
 }
 
-func (n *namespace) of(addr kernel.PCIAddr) *link {
+func (n *namespace) of(addr pci.Addr) *link {
 	for _, l := range n.links {
 		if l.PCI == addr && addr != "" {
 			return l
@@ -115,7 +116,7 @@ func (h *Host) LinkByIndex(ns kernel.Namespace, index int) (kernel.Link, error) 
 }
 
 // LinkOf fakes the kernel.Host method.
-func (h *Host) LinkOf(ns kernel.Namespace, addr kernel.PCIAddr) (kernel.Link, error) {
+func (h *Host) LinkOf(ns kernel.Namespace, addr pci.Addr) (kernel.Link, error) {
 	if err := h.call("LinkOf", ns.Path, string(addr)); err != nil {
 		return kernel.Link{}, err
 	}
@@ -322,7 +323,7 @@ func (h *Host) AddDummy(ns kernel.Namespace, name string) (kernel.Link, error) {
 		return kernel.Link{}, fmt.Errorf("add dummy %s: %w", name, err)
 	}
 	l := n.add(&link{Link: kernel.Link{Name: name, MTU: 1500, Kind: "dummy"}})
-	l.MAC = macOf(kernel.PCIAddr(fmt.Sprintf("%s %s %d", ns.Path, name, l.Index)))
+	l.MAC = macOf(pci.Addr(fmt.Sprintf("%s %s %d", ns.Path, name, l.Index)))
 	return clone(l), nil
 }
 
@@ -354,7 +355,7 @@ func (h *Host) NamespaceID(path string) (uint64, error) {
 	return n.id, nil
 }
 
-func byAddr(a, b kernel.Function) int { return cmp.Compare(a.Addr, b.Addr) }
+func byAddr(a, b pci.Function) int { return cmp.Compare(a.Addr, b.Addr) }
 
 // Configure fakes the kernel.Host method. It does not model routes and sysctls.
 func (h *Host) Configure(ns kernel.Namespace, index int, c kernel.LinkConfig) error {

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // ExclusiveRDMA makes each RDMA device belong to one namespace.
@@ -22,10 +23,10 @@ func (h *Host) RDMAExclusive() bool {
 }
 
 // SetRDMADevices sets the result of RDMADevices, which does not follow the functions.
-func (h *Host) SetRDMADevices(all ...kernel.RDMAInfo) { h.change(func() { h.rdmaDevices = all }) }
+func (h *Host) SetRDMADevices(all ...pci.RDMAInfo) { h.change(func() { h.rdmaDevices = all }) }
 
 // RDMADevices fakes the kernel.Host method.
-func (h *Host) RDMADevices() ([]kernel.RDMAInfo, error) {
+func (h *Host) RDMADevices() ([]pci.RDMAInfo, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.rdmaDevices, nil
@@ -37,15 +38,15 @@ func (h *Host) rdmaNamespace(f *function) *namespace {
 }
 
 // RDMA fakes the kernel.Host method. Use ChangeFunction to give a function an RDMA device.
-func (h *Host) RDMA(addr kernel.PCIAddr) (kernel.RDMADevice, error) {
+func (h *Host) RDMA(addr pci.Addr) (pci.RDMADevice, error) {
 	visible, err := h.Function(addr)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	f := h.functions[addr]
 	if err != nil || f == nil || f.RDMA == "" {
-		return kernel.RDMADevice{}, err
+		return pci.RDMADevice{}, err
 	}
-	return kernel.RDMADevice{Name: visible.RDMA, Nodes: []string{fmt.Sprint("/dev/infiniband/uverbs", f.node()), "/dev/infiniband/rdma_cm"}}, nil
+	return pci.RDMADevice{Name: visible.RDMA, Nodes: []string{fmt.Sprint("/dev/infiniband/uverbs", f.node()), "/dev/infiniband/rdma_cm"}}, nil
 }
 
 func (f *function) node() int { return *cmp.Or(f.uverbs, new(f.VFID+1)) }

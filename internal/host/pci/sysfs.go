@@ -1,7 +1,7 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-package kernel
+package pci
 
 import (
 	"cmp"
@@ -24,10 +24,31 @@ const devices = "bus/pci/devices"
 // networkClass is the upper byte of the class of PCI network controllers.
 const networkClass = 0x02
 
+// Function is a PCI network function as sysfs shows it.
+type Function struct {
+	Addr       Addr
+	Class      uint32 // 0x020000 is Ethernet
+	Vendor     string // "0x8086"
+	Device     string // "0x10ca"
+	Driver     string // "" when none is bound
+	PF         Addr   // a VF's physical function; otherwise ""
+	VFID       int    // N in the PF's virtfnN link; -1 if not a VF
+	TotalVFs   int    // maximum VF count; 0 without SR-IOV
+	NumVFs     int    // current VF count
+	NUMANode   int    // -1 if unknown
+	PCIeRoot   string // "pci0000:00"
+	IOMMUGroup string // "" without an IOMMU
+	NoIOMMU    bool   // the group is VFIO's unprotected substitute
+	RDMA       string // name of its RDMA device, if one is visible on the host
+	// Netdevs are the names of its links in the network namespace that sysfs was mounted in,
+	// the uplink first where there are representors.
+	Netdevs []string
+}
+
 // Functions lists PCI network functions by address. The list is usable even with an error, which names
 // the functions that could not be read completely.
-func (h *Host) Functions() ([]Function, error) {
-	names, err := h.list(devices)
+func (b *Bus) Functions() ([]Function, error) {
+	names, err := b.list(devices)
 	if err != nil {
 		return nil, fmt.Errorf("list PCI functions: %w", err)
 	}
@@ -36,14 +57,14 @@ func (h *Host) Functions() ([]Function, error) {
 	readers := min(most, runtime.GOMAXPROCS(0), max(1, len(names)))
 	found := make([]Function, len(names))
 	errs := make([]error, len(names))
-	numbers := &vfNumbers{m: h, of: map[PCIAddr]vfList{}}
+	numbers := &vfNumbers{bus: b, of: map[Addr]vfList{}}
 	var wait sync.WaitGroup
 	for part := range readers {
 		wait.Go(func() {
-			open := opener{m: h}
+			open := opener{bus: b}
 			defer open.close()
 			for i := part * len(names) / readers; i < (part+1)*len(names)/readers; i++ {
-				addr, err := ParsePCIAddr(names[i])
+				addr, err := ParseAddr(names[i])
 				if err == nil {
 					found[i], err = open.function(addr, numbers.list)
 				}
@@ -65,33 +86,33 @@ func (h *Host) Functions() ([]Function, error) {
 }
 
 // Function reads one PCI function, or returns fs.ErrNotExist.
-func (h *Host) Function(addr PCIAddr) (Function, error) {
-	if _, err := ParsePCIAddr(string(addr)); err != nil {
+func (b *Bus) Function(addr Addr) (Function, error) {
+	if _, err := ParseAddr(string(addr)); err != nil {
 		return Function{}, err
 	}
-	open := opener{m: h}
+	open := opener{bus: b}
 	defer open.close()
-	return open.function(addr, h.vfs)
+	return open.function(addr, b.vfs)
 }
 
 // vfList maps a PF's VF addresses to their numbers.
-type vfList map[PCIAddr]int
+type vfList map[Addr]int
 
 // vfNumbers reads each PF's list once.
 type vfNumbers struct {
-	m  *Host
-	mu sync.Mutex // held while reading, so that other readers wait for the result
-	of map[PCIAddr]vfList
+	bus *Bus
+	mu  sync.Mutex // held while reading, so that other readers wait for the result
+	of  map[Addr]vfList
 }
 
-func (n *vfNumbers) list(pf PCIAddr) (vfList, error) {
+func (n *vfNumbers) list(pf Addr) (vfList, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	list, ok := n.of[pf]
 	if ok {
 		return list, nil
 	}
-	list, err := n.m.vfs(pf)
+	list, err := n.bus.vfs(pf)
 	if err == nil {
 		n.of[pf] = list
 	}
@@ -100,7 +121,7 @@ func (n *vfNumbers) list(pf PCIAddr) (vfList, error) {
 
 // function reads a function's directory. On errors other than fs.ErrNotExist it returns the fields
 // that were readable.
-func (o *opener) function(addr PCIAddr, vfs func(pf PCIAddr) (vfList, error)) (Function, error) {
+func (o *opener) function(addr Addr, vfs func(pf Addr) (vfList, error)) (Function, error) {
 	f := Function{Addr: addr, VFID: -1, NUMANode: -1}
 	dir, where, err := o.open(addr)
 	if err != nil {
@@ -126,7 +147,7 @@ func (o *opener) function(addr PCIAddr, vfs func(pf PCIAddr) (vfList, error)) (F
 	if f.Driver == "" {
 		f.Driver = r.link("driver")
 	}
-	f.IOMMUGroup, f.PF = r.link("iommu_group"), PCIAddr(r.link("physfn"))
+	f.IOMMUGroup, f.PF = r.link("iommu_group"), Addr(r.link("physfn"))
 	f.NUMANode = r.number("numa_node", -1)
 	f.PCIeRoot = pcieRoot(where)
 	if f.PF == "" { // a VF has no VFs
@@ -158,7 +179,7 @@ func (o *opener) function(addr PCIAddr, vfs func(pf PCIAddr) (vfList, error)) (F
 // opener opens function directories. It caches bus/pci/devices and the last parent directory, which a
 // PF shares with its VFs.
 type opener struct {
-	m      *Host
+	bus    *Bus
 	links  *sysDir
 	in     string
 	parent *sysDir
@@ -173,10 +194,10 @@ func (o *opener) close() {
 
 // open returns a function's directory and its symlink target, which is "" if a synthetic sysfs has a
 // plain directory there.
-func (o *opener) open(addr PCIAddr) (*sysDir, string, error) {
+func (o *opener) open(addr Addr) (*sysDir, string, error) {
 	var err error
 	if o.links == nil {
-		if o.links, err = o.m.openDir(devices); err != nil {
+		if o.links, err = o.bus.openDir(devices); err != nil {
 			return nil, "", err
 		}
 	}
@@ -184,7 +205,7 @@ func (o *opener) open(addr PCIAddr) (*sysDir, string, error) {
 	link := path.Join(devices, string(addr))
 	where, err := o.links.readlink(string(addr))
 	if errors.Is(err, unix.EINVAL) || path.IsAbs(where) {
-		dir, err := o.m.openDir(link)
+		dir, err := o.bus.openDir(link)
 		return dir, "", err
 	}
 	if err != nil {
@@ -194,13 +215,13 @@ func (o *opener) open(addr PCIAddr) (*sysDir, string, error) {
 	if above != o.in || o.parent == nil {
 		o.parent.close()
 		o.in = above
-		if o.parent, err = o.m.openDir(path.Join(devices, above)); err != nil {
+		if o.parent, err = o.bus.openDir(path.Join(devices, above)); err != nil {
 			return nil, "", err
 		}
 	}
 	dir, err := o.parent.openDir(base)
 	if errors.Is(err, errLink) || errors.Is(err, unix.ENOTDIR) {
-		dir, err = o.m.openDir(link)
+		dir, err = o.bus.openDir(link)
 	}
 	return dir, where, err
 }
@@ -208,7 +229,7 @@ func (o *opener) open(addr PCIAddr) (*sysDir, string, error) {
 // reader reads optional attributes and collects errors.
 type reader struct {
 	dir  *sysDir
-	addr PCIAddr
+	addr Addr
 	errs []error
 }
 
@@ -292,8 +313,8 @@ func parseNumber(s string) (int64, error) {
 }
 
 // vfs finds the numbers of a PF's VFs.
-func (h *Host) vfs(pf PCIAddr) (vfList, error) {
-	dir, err := h.openDir(path.Join(devices, string(pf)))
+func (b *Bus) vfs(pf Addr) (vfList, error) {
+	dir, err := b.openDir(path.Join(devices, string(pf)))
 	if err != nil {
 		return nil, err
 	}
@@ -310,7 +331,7 @@ func (h *Host) vfs(pf PCIAddr) (vfList, error) {
 		}
 		to, err := dir.readlink(name)
 		if err == nil {
-			all[PCIAddr(path.Base(to))] = id
+			all[Addr(path.Base(to))] = id
 		} else if !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
@@ -353,8 +374,8 @@ func rank(port string) int {
 	return 1
 }
 
-func (h *Host) list(dir string) ([]string, error) {
-	open, err := h.openDir(dir)
+func (b *Bus) list(dir string) ([]string, error) {
+	open, err := b.openDir(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -365,8 +386,8 @@ func (h *Host) list(dir string) ([]string, error) {
 }
 
 // withFunction opens a function's directory for the duration of f.
-func (h *Host) withFunction(addr PCIAddr, f func(r *reader) error) error {
-	open := opener{m: h}
+func (b *Bus) withFunction(addr Addr, f func(r *reader) error) error {
+	open := opener{bus: b}
 	defer open.close()
 	dir, _, err := open.open(addr)
 	if err != nil {
@@ -376,9 +397,17 @@ func (h *Host) withFunction(addr PCIAddr, f func(r *reader) error) error {
 	return f(&reader{dir: dir, addr: addr})
 }
 
-// netdevs lists the names of a function's links, the uplink first.
-func (h *Host) netdevs(addr PCIAddr) (names []string, err error) {
-	err = h.withFunction(addr, func(r *reader) error {
+// Exists returns fs.ErrNotExist if the function is gone. It reads less than Function.
+func (b *Bus) Exists(addr Addr) error {
+	return b.withFunction(addr, func(r *reader) error {
+		_, err := r.class()
+		return err
+	})
+}
+
+// Netdevs lists the names of a function's links, the uplink first.
+func (b *Bus) Netdevs(addr Addr) (names []string, err error) {
+	err = b.withFunction(addr, func(r *reader) error {
 		names = r.netdevs()
 		return errors.Join(r.errs...)
 	})
@@ -387,13 +416,13 @@ func (h *Host) netdevs(addr PCIAddr) (names []string, err error) {
 
 // SetNumVFs sets a PF's VF count. It returns fs.ErrNotExist if the function is not a bound PF, ERANGE
 // above the maximum, and EBUSY when changing between two non-zero counts.
-func (h *Host) SetNumVFs(pf PCIAddr, n int) error {
-	if _, err := ParsePCIAddr(string(pf)); err != nil {
+func (b *Bus) SetNumVFs(pf Addr, n int) error {
+	if _, err := ParseAddr(string(pf)); err != nil {
 		return err
 	}
-	err := writeAttr(h.sysfs, path.Join(devices, string(pf), "sriov_numvfs"), strconv.Itoa(n))
+	err := writeAttr(b.sysfs, path.Join(devices, string(pf), "sriov_numvfs"), strconv.Itoa(n))
 	if err == nil {
-		err = h.withFunction(pf, func(r *reader) error {
+		err = b.withFunction(pf, func(r *reader) error {
 			got, err := r.parsed("sriov_numvfs", 0)
 			if err == nil && int(got) != n {
 				err = fmt.Errorf("sriov_numvfs is %d after the write", got)
@@ -404,7 +433,7 @@ func (h *Host) SetNumVFs(pf PCIAddr, n int) error {
 	return wrap(fmt.Sprintf("set number of VFs of %s to %d", pf, n), err)
 }
 
-// writeAttr writes a sysfs or sysctl file. It never creates one, so a wrong path fails.
+// writeAttr writes a sysfs file. It never creates one, so a wrong path fails.
 func writeAttr(root *os.Root, name, value string) error {
 	file, err := root.OpenFile(name, os.O_WRONLY, 0)
 	if err != nil {
@@ -429,8 +458,8 @@ func (r *reader) entries(name string) []string {
 }
 
 // Unplugged reports whether the device named by a Link.Parent is known to be gone.
-func (h *Host) Unplugged(parent string) bool {
+func (b *Bus) Unplugged(parent string) bool {
 	bus, name, _ := strings.Cut(parent, "/")
-	_, err := h.sysfs.Lstat(path.Join("bus", bus, "devices", name))
+	_, err := b.sysfs.Lstat(path.Join("bus", bus, "devices", name))
 	return errors.Is(err, fs.ErrNotExist)
 }

@@ -1,14 +1,15 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-package kernel_test
+package pci_test
 
 import (
+	"maps"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // The files follow Documentation/ABI/stable/sysfs-class-infiniband of Linux.
@@ -36,7 +37,7 @@ func TestRDMADevices(t *testing.T) {
 		"class/misc/rdma_cm/dev":               "10:58\n",
 	}).RDMADevices()
 	must(t, err)
-	want := []kernel.RDMAInfo{
+	want := []pci.RDMAInfo{
 		{Name: "mlx4_0", PCI: "0000:00:02.0", LinkLayer: "InfiniBand", PortState: "ACTIVE", Verbs: "uverbs1", CM: true},
 		{Name: "rxe0", PCI: "0000:00:03.0", Software: true, Netdev: "eth1", LinkLayer: "Ethernet", PortState: "INIT", Verbs: "uverbs0", CM: true},
 	}
@@ -58,6 +59,32 @@ func TestRDMAFunctionOfAnotherClassHasTopology(t *testing.T) {
 		must(t, err)
 		if f.RDMA != "erdma_0" || f.PCIeRoot != "pci0000:00" || f.NUMANode != 1 || f.Driver != "mlx5_core" {
 			t.Errorf("class %s: got %+v, want its RDMA device, topology and driver", class, f)
+		}
+	}
+}
+
+func TestRDMANodes(t *testing.T) {
+	files := nicFiles()
+	for _, name := range []string{"infiniband/mlx5_2", "infiniband_verbs/uverbs2", "infiniband_mad/umad2", "infiniband_mad/issm2"} {
+		files[root+"0000:03:00.2/"+name+"/x"] = ""
+	}
+	files["class/misc/rdma_cm/dev"] = ""
+	inPod := maps.Clone(files)
+	delete(inPod, root+"0000:03:00.2/infiniband/mlx5_2/x")
+	if got, err := tree(t, inPod).RDMA("0000:03:00.2"); err != nil || got.Name != "" || len(got.Nodes) != 3 {
+		t.Errorf("got %+v, %v; want three nodes of a device that is in a pod", got, err)
+	}
+	m := tree(t, files)
+	for addr, want := range map[pci.Addr]pci.RDMADevice{
+		"0000:03:00.2": {Name: "mlx5_2", Nodes: []string{"/dev/infiniband/uverbs2", "/dev/infiniband/umad2", "/dev/infiniband/rdma_cm"}},
+		"0000:03:00.3": {},
+	} {
+		got, err := m.RDMA(addr)
+		must(t, err)
+		f, err := m.Function(addr)
+		must(t, err)
+		if diff := cmp.Diff(want, got); diff != "" || f.RDMA != want.Name {
+			t.Errorf("%s has RDMA device %q (-want +got):\n%s", addr, f.RDMA, diff)
 		}
 	}
 }

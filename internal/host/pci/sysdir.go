@@ -1,7 +1,7 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-package kernel
+package pci
 
 import (
 	"bytes"
@@ -20,8 +20,8 @@ type sysDir struct {
 }
 
 // openDir opens a directory, following symlinks only within sysfs.
-func (h *Host) openDir(name string) (*sysDir, error) {
-	file, err := h.sysfs.Open(name)
+func (b *Bus) openDir(name string) (*sysDir, error) {
+	file, err := b.sysfs.Open(name)
 	if err != nil {
 		return nil, err
 	}

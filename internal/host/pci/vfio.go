@@ -1,7 +1,7 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-package kernel
+package pci
 
 import (
 	"bytes"
@@ -13,14 +13,14 @@ import (
 )
 
 // CheckVFIO returns an error, with a remedy, if a function cannot be bound to vfio-pci.
-func (h *Host) CheckVFIO(f Function) error {
-	if _, err := h.sysfs.Stat("bus/pci/drivers/vfio-pci"); err != nil {
+func (b *Bus) CheckVFIO(f Function) error {
+	if _, err := b.sysfs.Stat("bus/pci/drivers/vfio-pci"); err != nil {
 		return errors.New("the vfio-pci module is not loaded; load it on the node and add it to /etc/modules-load.d")
 	}
 	if f.IOMMUGroup != "" {
-		return h.checkGroup(f)
+		return b.checkGroup(f)
 	}
-	mode, err := h.sysfs.ReadFile("module/vfio/parameters/enable_unsafe_noiommu_mode")
+	mode, err := b.sysfs.ReadFile("module/vfio/parameters/enable_unsafe_noiommu_mode")
 	if err != nil || !bytes.HasPrefix(mode, []byte("Y")) {
 		return fmt.Errorf("%s has no IOMMU group; enable the IOMMU, for example with intel_iommu=on", f.Addr)
 	}
@@ -28,10 +28,10 @@ func (h *Host) CheckVFIO(f Function) error {
 }
 
 // checkGroup fails if another member of the IOMMU group has a driver that keeps VFIO from opening it.
-func (h *Host) checkGroup(f Function) error {
-	members, err := h.list(path.Join("kernel/iommu_groups", f.IOMMUGroup, "devices"))
+func (b *Bus) checkGroup(f Function) error {
+	members, err := b.list(path.Join("kernel/iommu_groups", f.IOMMUGroup, "devices"))
 	for _, addr := range members {
-		target, _ := h.sysfs.Readlink(path.Join(devices, addr, "driver")) // missing if unbound
+		target, _ := b.sysfs.Readlink(path.Join(devices, addr, "driver")) // missing if unbound
 		_, driver := path.Split(target)
 		if addr != string(f.Addr) && !strings.Contains(driver, "vfio") && !slices.Contains([]string{"", "pci-stub", "pcieport"}, driver) {
 			return fmt.Errorf("%s shares IOMMU group %s with %s, which is bound to %s; enable ACS or use another slot", f.Addr, f.IOMMUGroup, addr, driver)
@@ -42,23 +42,23 @@ func (h *Host) checkGroup(f Function) error {
 
 // Rebind binds a function to a driver, and completes an interrupted Rebind.
 // Unbinding from vfio-pci blocks for as long as a process has the device open.
-func (h *Host) Rebind(addr PCIAddr, driver string) error {
-	f, err := h.Function(addr)
+func (b *Bus) Rebind(addr Addr, driver string) error {
+	f, err := b.Function(addr)
 	if err != nil {
 		return err
 	}
 	override := path.Join(devices, string(addr), "driver_override")
 	if f.Driver != driver {
-		err = writeAttr(h.sysfs, override, driver)
+		err = writeAttr(b.sysfs, override, driver)
 		if err == nil && f.Driver != "" {
-			err = writeAttr(h.sysfs, path.Join("bus/pci/drivers", f.Driver, "unbind"), string(addr))
+			err = writeAttr(b.sysfs, path.Join("bus/pci/drivers", f.Driver, "unbind"), string(addr))
 		}
 		if err == nil {
-			err = writeAttr(h.sysfs, path.Join("bus/pci/drivers", driver, "bind"), string(addr))
+			err = writeAttr(b.sysfs, path.Join("bus/pci/drivers", driver, "bind"), string(addr))
 		}
 	}
 	// The override is needed only while binding. A leftover one would block other drivers.
-	return wrap(fmt.Sprintf("bind %s to %s", addr, driver), errors.Join(err, writeAttr(h.sysfs, override, "\n")))
+	return wrap(fmt.Sprintf("bind %s to %s", addr, driver), errors.Join(err, writeAttr(b.sysfs, override, "\n")))
 }
 
 func (r *reader) noIOMMU(f Function) bool {

@@ -1,7 +1,7 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-package kernel_test
+package pci_test
 
 import (
 	"errors"
@@ -9,16 +9,15 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // tree builds a sysfs from file contents and "-> target" symlinks.
-func tree(t *testing.T, files map[string]string) *kernel.Host {
+func tree(t *testing.T, files map[string]string) *pci.Bus {
 	t.Helper()
 	dir := t.TempDir()
 	must(t, os.MkdirAll(filepath.Join(dir, "bus/pci/devices"), 0o755))
@@ -31,7 +30,7 @@ func tree(t *testing.T, files map[string]string) *kernel.Host {
 			must(t, os.WriteFile(path, []byte(text), 0o644))
 		}
 	}
-	m, err := kernel.Open(dir)
+	m, err := pci.Open(dir)
 	must(t, err)
 	t.Cleanup(func() { must(t, m.Close()) })
 	return m
@@ -70,21 +69,21 @@ func nicFiles() map[string]string {
 	return files
 }
 
-func nicFunctions() []kernel.Function {
-	f := kernel.Function{
+func nicFunctions() []pci.Function {
+	f := pci.Function{
 		Class: 0x020000, Vendor: "0x15b3", Device: "0x101d", Driver: "mlx5_core", VFID: -1, NUMANode: 1, PCIeRoot: "pci0000:00",
 	}
 	pf, first, second := f, f, f
 	pf.Addr, pf.TotalVFs, pf.NumVFs, pf.Netdevs = "0000:03:00.0", 8, 2, []string{"ens1f0"}
 	first.Addr, first.PF, first.VFID, first.Netdevs, first.IOMMUGroup = "0000:03:00.2", pf.Addr, 0, []string{"ens1f0v0"}, "17"
 	second.Addr, second.PF, second.VFID, second.Driver = "0000:03:00.3", pf.Addr, 1, ""
-	return []kernel.Function{pf, first, second}
+	return []pci.Function{pf, first, second}
 }
 
 func TestFunctions(t *testing.T) {
 	for name, test := range map[string]struct {
 		change  func(files map[string]string)
-		want    func(all []kernel.Function) []kernel.Function
+		want    func(all []pci.Function) []pci.Function
 		wantErr string
 	}{
 		"a NIC": {},
@@ -95,7 +94,7 @@ func TestFunctions(t *testing.T) {
 				files[root+"0000:03:00.0/net/a_pf0vf0/phys_port_name"] = "pf0vf0\n"
 				files[root+"0000:03:00.0/net/b_pf0vf1/phys_port_name"] = "c1pf0vf1\n"
 			},
-			want: func(all []kernel.Function) []kernel.Function {
+			want: func(all []pci.Function) []pci.Function {
 				all[0].Netdevs = []string{"ens1f0", "a_pf0vf0", "b_pf0vf1"}
 				return all
 			},
@@ -130,7 +129,7 @@ func TestFunctions(t *testing.T) {
 		},
 		"non-numeric attribute": {
 			change: func(files map[string]string) { files[root+"0000:03:00.2/numa_node"] = "all\n" },
-			want: func(all []kernel.Function) []kernel.Function {
+			want: func(all []pci.Function) []pci.Function {
 				all[1].NUMANode = -1
 				return all
 			},
@@ -138,12 +137,12 @@ func TestFunctions(t *testing.T) {
 		},
 		"non-numeric class": {
 			change:  func(files map[string]string) { files[root+"0000:03:00.3/class"] = "network\n" },
-			want:    func(all []kernel.Function) []kernel.Function { return all[:2] },
+			want:    func(all []pci.Function) []pci.Function { return all[:2] },
 			wantErr: "read class of 0000:03:00.3",
 		},
 		"a VF that its PF does not list": {
 			change: func(files map[string]string) { delete(files, root+"0000:03:00.0/virtfn1") },
-			want: func(all []kernel.Function) []kernel.Function {
+			want: func(all []pci.Function) []pci.Function {
 				all[2].VFID = -1
 				return all
 			},
@@ -151,7 +150,7 @@ func TestFunctions(t *testing.T) {
 		},
 		"function removed while it is read": {
 			change: func(files map[string]string) { delete(files, root+"0000:03:00.3/class") },
-			want:   func(all []kernel.Function) []kernel.Function { return all[:2] },
+			want:   func(all []pci.Function) []pci.Function { return all[:2] },
 		},
 		"name is not a PCI address": {
 			change:  func(files map[string]string) { files[listed+"nonsense/class"] = "0x020000\n" },
@@ -162,7 +161,7 @@ func TestFunctions(t *testing.T) {
 				delete(files, root+"0000:03:00.3/class")
 				files[root+"0000:03:00.3/class"] = "-> /etc/passwd"
 			},
-			want:    func(all []kernel.Function) []kernel.Function { return all[:2] },
+			want:    func(all []pci.Function) []pci.Function { return all[:2] },
 			wantErr: "class: unexpected symbolic link",
 		},
 	} {
@@ -198,16 +197,13 @@ func TestFunction(t *testing.T) {
 	if _, err := m.Function("../0000:03:00.2"); err == nil {
 		t.Error("a path was accepted as a PCI address")
 	}
-	if _, err := m.VF("0000:03:00.0", 0); !errors.Is(err, kernel.ErrNoLink) {
-		t.Errorf("VF of a PF without a link: %v", err)
-	}
 }
 
 func TestOpenWithoutSysfs(t *testing.T) {
-	if _, err := kernel.Open(filepath.Join(t.TempDir(), "none")); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := pci.Open(filepath.Join(t.TempDir(), "none")); !errors.Is(err, fs.ErrNotExist) {
 		t.Error(err)
 	}
-	m, err := kernel.Open(t.TempDir())
+	m, err := pci.Open(t.TempDir())
 	must(t, err)
 	defer m.Close()
 	if _, err := m.Functions(); !errors.Is(err, fs.ErrNotExist) {
@@ -229,24 +225,21 @@ func TestSetNumVFsWrites(t *testing.T) {
 	}
 }
 
-func TestParsePCIAddr(t *testing.T) {
+func TestParseAddr(t *testing.T) {
 	for s, good := range map[string]bool{
 		"0000:03:00.1": true, "10000:e1:1f.7": true, "0000:03:00.8": false, "0000:03:20.0": false, "0000:3:00.1": false,
 		"0000:03:00:1": false, "0000:0g:00.1": false, "0000:03:00.1 ": false, "": false, "000:03:00.1": false,
 		"0000:03:0F.1": false, "123456789:03:00.1": false,
 	} {
-		if addr, err := kernel.ParsePCIAddr(s); (err == nil) != good || good && string(addr) != s {
+		if addr, err := pci.ParseAddr(s); (err == nil) != good || good && string(addr) != s {
 			t.Errorf("%q: %q, %v", s, addr, err)
 		}
 	}
 }
 
-func TestChangeValidate(t *testing.T) {
-	good := kernel.VFChange{VLAN: new(4094), QoS: new(7), MAC: mac("02:00:00:00:00:01"), Trust: new(true)}
-	if err := good.Validate(); err != nil {
-		t.Error(err)
-	}
-	if err := (kernel.VFChange{VLAN: new(4095)}).Validate(); !errors.Is(err, syscall.EINVAL) {
-		t.Error(err)
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }
