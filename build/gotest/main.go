@@ -4,7 +4,8 @@
 // Command gotest wraps "go test". It prints one line per package, the output of failed tests, and
 // every skipped test with its reason, which "go test" hides.
 //
-// With WEFT_CI=1 a skip is a failure, unless its reason names a missing kernel feature.
+// With WEFT_CI=1 no result comes from the cache, and a skip is a failure, unless its reason names a missing
+// kernel feature.
 package main
 
 import (
@@ -31,7 +32,11 @@ func main() {
 }
 
 func run(ctx context.Context, args []string, out io.Writer, strict bool) error {
-	cmd := exec.CommandContext(ctx, "go", append([]string{"test", "-json", "-count=1"}, args...)...)
+	command := []string{"test", "-json"}
+	if strict {
+		command = append(command, "-count=1")
+	}
+	cmd := exec.CommandContext(ctx, "go", append(command, args...)...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.Stderr = os.Stderr
 	pipe, err := cmd.StdoutPipe()
@@ -118,10 +123,13 @@ func (r *report) line(line []byte) {
 }
 
 func (r *report) pass(e event, key string) {
-	if e.Test == "" {
-		fmt.Fprintf(r.out, "ok   %s (%.1fs)\n", e.Package, e.Elapsed)
-	} else {
+	switch {
+	case e.Test != "":
 		r.passed++
+	case strings.Contains(strings.Join(r.output[key], ""), "(cached)"):
+		fmt.Fprintf(r.out, "ok   %s (cached)\n", e.Package)
+	default:
+		fmt.Fprintf(r.out, "ok   %s (%.1fs)\n", e.Package, e.Elapsed)
 	}
 	delete(r.output, key)
 }

@@ -71,3 +71,18 @@ func TestRun(t *testing.T) {
 		t.Error("a package that does not exist passed")
 	}
 }
+
+func TestOnlyCIBypassesTheCache(t *testing.T) {
+	for strict, want := range map[bool]bool{false: true, true: false} {
+		var out strings.Builder
+		for range 2 {
+			out.Reset()
+			if err := run(t.Context(), []string{"-trimpath", "-vet=off", "-run", "^TestReport$", "."}, &out, strict); err != nil {
+				t.Fatalf("%v\n%s", err, out.String())
+			}
+		}
+		if cached := strings.Contains(out.String(), "(cached)"); cached != want {
+			t.Errorf("strict %t: the second run printed %q, want cached to be %t", strict, out.String(), want)
+		}
+	}
+}

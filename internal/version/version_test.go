@@ -10,12 +10,14 @@ import (
 	"testing"
 
 	"github.com/weftnet/weft/internal/version"
+	"github.com/weftnet/weft/test/binaries"
 )
 
 func TestSetByTheLinker(t *testing.T) {
 	if v := version.String(); v == "" {
 		t.Error("the default version is empty")
 	}
+	binaries.DependOnSources(t)
 	program := filepath.Join(t.TempDir(), "say")
 	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-trimpath",
 		"-ldflags=-X github.com/weftnet/weft/internal/version.release=v1.2.3 -X github.com/weftnet/weft/internal/version.commit=abc", "-o", program, "./testdata/say")

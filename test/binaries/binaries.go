@@ -58,6 +58,7 @@ const givenEnv = "WEFT_TEST_BINARIES"
 
 func built(tb testing.TB, name, module, pattern string) string {
 	tb.Helper()
+	DependOnSources(tb)
 	if given := os.Getenv(givenEnv); given != "" {
 		dir := filepath.Join(given, name)
 		if _, err := os.Stat(dir); err != nil {

@@ -19,6 +19,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/weftnet/weft/test/binaries"
 )
 
 const module = "github.com/weftnet/weft"
@@ -69,6 +71,7 @@ func packages(t *testing.T) []pkg {
 // goCommand runs the go command as the binaries are built: without cgo.
 func goCommand(t *testing.T, args ...string) []byte {
 	t.Helper()
+	binaries.DependOnSources(t)
 	cmd := exec.CommandContext(t.Context(), "go", args...)
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=-mod=readonly", "GOWORK=off")
 	var stderr strings.Builder

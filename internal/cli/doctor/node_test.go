@@ -25,6 +25,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/test/binaries"
 )
 
 // ownConf is the agent's conflist, with upper-case placeholders.
@@ -533,6 +534,7 @@ func TestReportedVersion(t *testing.T) {
 		}
 	}
 	at := filepath.Join(t.TempDir(), "weft-cni")
+	binaries.DependOnSources(t)
 	// As the Makefile builds it: with -buildvcs, the version would also name the commit.
 	cmd := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-trimpath", "-ldflags=-X github.com/weftnet/weft/internal/version.release=v1.2.3", "-o", at, "../../../cmd/weft-cni")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // share the build cache with make build
