@@ -58,6 +58,8 @@ const (
 	EmptyDevicePool            ID = "empty-device-pool"
 	RepeatedSharedDevice       ID = "repeated-shared-device"
 	UnlistedRDMAClaim          ID = "unlisted-rdma-claim"
+	UnusableVMBinding          ID = "unusable-vm-binding"
+	CopiedNetworkStatus        ID = "copied-network-status"
 )
 
 // All returns every rule, faults first. The page reference/lint-rules.md is generated from it.
@@ -270,6 +272,14 @@ func All() []Rule { //nolint:funlen // a table
 		{
 			UnlistedRDMAClaim, Warning, "No container lists a claim that selects RDMA devices, so none gets their device nodes.",
 			"add the claim to a container's resources.claims",
+		},
+		{
+			UnusableVMBinding, Warning, "A VM has the `bridge` binding on a macvlan or ipvlan network, so its guest gets no traffic. Only `lint` checks this.",
+			"use a network of the bridge or macvtap plugin",
+		},
+		{
+			CopiedNetworkStatus, Warning, "A template has a network-status that names a NAD. With `services.enabled` or `policy.enabled`, its pods are refused.",
+			"remove the annotation from the template",
 		},
 	}
 }
