@@ -36,9 +36,16 @@ func (r *release) archive(name, platform string) ([]byte, error) {
 	binaries, all := files{}, files{"kubectl-weft": {link: "weft"}, "kubectl_complete-weft": {link: "weft"}}
 	err := errors.Join(binaries.addDir("", filepath.Join(r.bin, strings.ReplaceAll(platform, "/", "-"))),
 		all.addDir("examples", "examples"), all.addDir("deploy", "deploy"), all.addDir("docs", "docs"),
-		all.add("README.md", "README.md"), all.addLicences("", "."), all.addDependencyLicences(binaries))
+		all.add("README.md", "README.md"), all.add("CHANGELOG.md", "CHANGELOG.md"), all.addLicences("", "."), all.addDependencyLicences(binaries))
 	if err != nil {
 		return nil, err
+	}
+	chart, err := r.chartFiles() // the source chart names an image that no node can pull
+	if err != nil {
+		return nil, err
+	}
+	for name, f := range chart {
+		all[path.Join(chartDir, name)] = f
 	}
 	for name, f := range binaries {
 		if !slices.Contains([]string{"weft", "weft-agent", "weft-operator"}, name) {

@@ -23,6 +23,8 @@ import (
 // The image that deploy/ refers to.
 const devRepository, devTag = "localhost/weft/weft", "dev"
 
+const chartDir = "deploy/helm/weft"
+
 type release struct {
 	out, bin, image, version string
 	checksums                []byte
@@ -94,22 +96,31 @@ func (r *release) installYAML() ([]byte, error) {
 
 // chart packages the Helm chart with the release's version and image.
 func (r *release) chart() ([]byte, error) {
+	chart, err := r.chartFiles()
+	if err != nil {
+		return nil, err
+	}
+	return chart.tarGz("weft")
+}
+
+func (r *release) chartFiles() (files, error) {
 	colon := strings.LastIndex(r.image, ":")
 	if colon <= strings.LastIndex(r.image, "/") {
 		return nil, fmt.Errorf("image %q has no tag", r.image)
 	}
 	chart := files{}
-	if err := chart.addDir("", "deploy/helm/weft"); err != nil {
+	if err := chart.addDir("", chartDir); err != nil {
 		return nil, err
 	}
 	for _, edit := range []struct{ file, key, value string }{
 		{"Chart.yaml", "version", r.version},
 		{"Chart.yaml", "appVersion", r.version},
+		{"Chart.yaml", "  weftnet.github.io/image-tag", r.image[colon+1:]},
 		{"values.yaml", "  repository", r.image[:colon]},
 		{"values.yaml", "  tag", r.image[colon+1:]},
 	} {
 		line := regexp.MustCompile(`(?m)^` + edit.key + `: .*`)
 		chart[edit.file] = file{data: line.ReplaceAllLiteral(chart[edit.file].data, fmt.Appendf(nil, "%s: %q", edit.key, edit.value))}
 	}
-	return chart.tarGz("weft")
+	return chart, nil
 }

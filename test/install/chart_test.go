@@ -91,6 +91,7 @@ func TestSameObjects(t *testing.T) {
 				delete(at(t, crd, "metadata", "annotations").(object), keepAnnotation)
 			}
 			delete(annotations(got), "checksum/config")
+			delete(annotations(got), "weftnet.github.io/chart-version")
 			delete(got, "Pod kube-system/weft-test")
 			delete(got, "NetworkAttachmentDefinition kube-system/weft-test")
 			if d := diff(want, got); d != "" {

@@ -5,40 +5,80 @@ package install
 
 import (
 	"maps"
+	"slices"
 	"strings"
 	"testing"
+
+	"helm.sh/helm/v4/pkg/chart/v2/loader"
 )
 
-func TestOperatorFeaturesNeedTheOperator(t *testing.T) {
+func notes(t *testing.T, s set) string {
+	t.Helper()
+	files, err := renderFiles(t, defaultCluster, s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return files["weft/templates/NOTES.txt"]
+}
+
+// 0.3.0 accepted these values, so they must not stop an upgrade.
+func TestOperatorFeaturesWithoutTheOperator(t *testing.T) {
+	ignored := func(feature, off string) {
+		s := set{feature: true, off: false}
+		if d := diff(rendered(t, defaultCluster, set{off: false}), rendered(t, defaultCluster, s)); d != "" {
+			t.Errorf("%v changes the objects:\n%s", s, d)
+		}
+		if got, want := notes(t, s), "Warning: "+feature+" has no effect without "; !strings.Contains(got, want) {
+			t.Errorf("%v: want %q in:\n%s", s, want, got)
+		}
+	}
 	for _, feature := range []string{"services.enabled", "placement.enabled", "operator.webhook.pods"} {
 		if rendered(t, defaultCluster, set{feature: true})["Deployment kube-system/weft-operator"] == nil {
 			t.Errorf("%s installs no operator", feature)
 		}
-		want := feature + " needs the operator"
-		if got := refused(t, defaultCluster, set{feature: true, "operator.enabled": false}); !strings.Contains(got, want) {
-			t.Errorf("got %q, want %q", got, want)
+		if got := notes(t, set{feature: true}); strings.Contains(got, "Warning") {
+			t.Errorf("%s: want no warning in:\n%s", feature, got)
+		}
+		ignored(feature, "operator.enabled")
+	}
+	ignored("operator.webhook.pods", "operator.webhook.enabled")
+}
+
+func TestNotesReportAnotherImage(t *testing.T) {
+	chart, err := loader.LoadDir(chartDir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	version := strings.TrimSuffix(chart.Metadata.Version, "-dev")
+	for _, c := range []struct {
+		values set
+		want   []string // the beginning of each warning
+	}{
+		{set{"image.tag": version, "policy.enabled": true}, nil},
+		{set{"image.tag": "v" + version}, nil},
+		{set{"image.tag": nil, "image.repository": "mirror.example/weft"}, nil},
+		{set{"image.tag": "latest", "policy.enabled": true}, []string{"image.tag is latest, but this chart is for version " + version}},
+		{set{"image.tag": "0.3.0", "ipam.enabled": true}, []string{"image.tag is 0.3.0"}},
+		{set{"image.tag": "v0.3.0-arm64", "policy.enabled": true}, []string{"image.tag is v0.3.0-arm64", "policy.enabled has no effect"}},
+		{set{"image.digest": "sha256:" + strings.Repeat("0", 64)}, []string{"image.digest pins the image"}},
+	} {
+		got := strings.Split(notes(t, c.values), "Warning: ")[1:]
+		if !slices.EqualFunc(got, c.want, strings.HasPrefix) {
+			t.Errorf("%v: got the warnings %q, want %q", c.values, got, c.want)
 		}
 	}
-	const want = "operator.webhook.pods needs operator.webhook.enabled"
-	if got := refused(t, defaultCluster, set{"operator.webhook.pods": true, "operator.webhook.enabled": false}); !strings.Contains(got, want) {
-		t.Errorf("got %q, want %q", got, want)
+	if d := diff(rendered(t, defaultCluster, nil), rendered(t, defaultCluster, set{"image.tag": nil})); d != "" {
+		t.Errorf("image.tag=null does not select the chart's image:\n%s", d)
 	}
 }
 
 func TestNotesNameIgnoredValues(t *testing.T) {
-	notes := func(s set) string {
-		files, err := renderFiles(t, defaultCluster, s)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return files["weft/templates/NOTES.txt"]
-	}
 	settings := set{
 		"ipam.order": "lowest", "ipam.probe": true, "ipam.deletedNodeDelay": "1m", "vmi.observedAddresses": true,
 		"startupTaint.key": "example.com/weft", "networkDriver.driverName": "net.example.com", "agent.apiServer.port": 6443,
 		"placement.failurePolicy": "Fail",
 	}
-	got := notes(settings)
+	got := notes(t, settings)
 	for name := range settings {
 		if !strings.Contains(got, "Warning: "+name+" has no effect without ") {
 			t.Errorf("want a warning about %s in:\n%s", name, got)
@@ -49,7 +89,7 @@ func TestNotesNameIgnoredValues(t *testing.T) {
 		"placement.enabled": true,
 	})
 	for _, s := range []set{nil, settings} {
-		if got := notes(s); strings.Contains(got, "Warning") {
+		if got := notes(t, s); strings.Contains(got, "Warning") {
 			t.Errorf("%v: want no warning in:\n%s", s, got)
 		}
 	}

@@ -45,7 +45,7 @@ func TestDist(t *testing.T) {
 		t.Errorf("want checksums of the archive, image, chart and install.yaml:\n%s", out)
 	}
 	wantDemo(t, shell(t, dir, `tar -xzf $NAME.tar.gz; cd $NAME
-		ls LICENSE cni/macvlan licenses/k8s.io/client-go/LICENSE licenses/github.com/containernetworking/plugins/LICENSE
+		ls CHANGELOG.md LICENSE cni/macvlan licenses/k8s.io/client-go/LICENSE licenses/github.com/containernetworking/plugins/LICENSE
 		./weft sandbox run -f examples/demo; ./kubectl-weft --version`, "NAME=weft_1.2.3_linux_"+runtime.GOARCH), "v1.2.3+")
 
 	want, got := kustomized(t, ""), objects{}
@@ -64,6 +64,10 @@ func TestDist(t *testing.T) {
 	if v := chart.Values["image"].(object); chart.Metadata.Version != "1.2.3" || v["repository"].(string)+":"+v["tag"].(string) != image {
 		t.Errorf("the chart has version %s and image %v", chart.Metadata.Version, v)
 	}
+	if tag := chart.Metadata.Annotations["weftnet.github.io/image-tag"]; tag != "7" {
+		t.Errorf("Chart.yaml names the image tag %q, want 7", tag)
+	}
+	shell(t, dir, "tar -xzf weft-1.2.3.tgz; diff -r weft weft_1.2.3_linux_"+runtime.GOARCH+"/deploy/helm/weft")
 	contents := shell(t, "../..", `go run -trimpath ./build/image -check "$OUT/weft_1.2.3_image.tar"`, "OUT="+dir)
 	for _, name := range at(t, chart.Values, "referencePlugins", "names").([]any) {
 		if !strings.Contains(contents, " "+name.(string)+",") {

@@ -6,5 +6,8 @@ description: Secondary network interfaces for Kubernetes pods and VMs
 type: application
 version: 0.5.0-dev
 appVersion: dev
+annotations:
+  # The default of image.tag.
+  weftnet.github.io/image-tag: dev
 # admissionPolicy.enabled needs 1.32, and networkDriver.enabled needs 1.34.
 kubeVersion: ">=1.30.0-0"

@@ -66,15 +66,20 @@ It cannot be in crds/, which "helm upgrade" ignores. (list $ "ipam/crd-ipamclaim
 {{- $address -}}
 {{- end -}}
 
+{{/* The image's tag. Unsetting image.tag also removes its default, so Chart.yaml repeats that. */}}
+{{- define "weft.tag" -}}
+{{- .Values.image.tag | default (index .Chart.Annotations "weftnet.github.io/image-tag") -}}
+{{- end -}}
+
 {{- define "weft.image" -}}
 {{- with .Values.image -}}
-{{- if .digest -}}{{ .repository }}@{{ .digest }}{{- else -}}{{ .repository }}:{{ .tag }}{{- end -}}
+{{- if .digest -}}{{ .repository }}@{{ .digest }}{{- else -}}{{ .repository }}:{{ include "weft.tag" $ }}{{- end -}}
 {{- end -}}
 {{- end -}}
 
 {{/* Whether the operator is installed: "true" or "". */}}
 {{- define "weft.operator" -}}
-{{- if or (eq (toString .Values.operator.enabled) "true") (and (eq (toString .Values.operator.enabled) "auto") (or .Values.operator.webhook.pods .Values.networkDriver.enabled (.Values.ipam).enabled (.Values.services).enabled (.Values.placement).enabled (.Values.policy).enabled)) -}}
+{{- if or (eq (toString .Values.operator.enabled) "true") (and (eq (toString .Values.operator.enabled) "auto") (or (and .Values.operator.webhook.pods .Values.operator.webhook.enabled) .Values.networkDriver.enabled (.Values.ipam).enabled (.Values.services).enabled (.Values.placement).enabled (.Values.policy).enabled)) -}}
 true
 {{- end -}}
 {{- end -}}

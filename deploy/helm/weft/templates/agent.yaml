@@ -139,6 +139,7 @@
   {{- range $k, $v := .podAnnotations }}{{- $_ := set $template.metadata.annotations $k $v }}{{- end }}
 {{- end }}
 {{- $_ := set $template.metadata.annotations "checksum/config" (sha256sum $config) }}
+{{- $_ := set $template.metadata.annotations "weftnet.github.io/chart-version" .Chart.Version }}
 {{- if (.Values.referencePlugins).enabled }}
   {{- $install := index $pod.initContainers 0 }}
   {{- $names := join "," .Values.referencePlugins.names | required "referencePlugins.names is empty; list the plugins, or upgrade with --reset-then-reuse-values" }}
