@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/validate"
 	"github.com/weftnet/weft/internal/rule"
 )
@@ -47,7 +48,9 @@ func (w *World) Lint(ctx context.Context, ignore ...rule.ID) *Report {
 		_, err := netconf.ParseNetwork(c.data, "file "+c.file)
 		add(validate.Findings(nil, err))
 	}
+	configs := map[plan.NADRef]string{}
 	for _, nad := range w.Set.NADs {
+		configs[nad.Ref] = nad.Config
 		add(validate.Network(nad.Ref, nad.NAD, validate.Node{Conf: w.conf, Read: (&node{w: w}).read}))
 	}
 	out, _, err := w.run(ctx, nil) // the configuration alone
@@ -59,6 +62,7 @@ func (w *World) Lint(ctx context.Context, ignore ...rule.ID) *Report {
 			out, _, err := w.run(ctx, pod)
 			add(validate.Findings(out.Warnings, err))
 			add(w.checkDefaultRoute(out.Plan))
+			add(w.checkBindings(pod, configs))
 		}
 	}
 	found = w.unsuppressed(append(found, w.compare()...))

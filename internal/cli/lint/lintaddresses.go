@@ -22,7 +22,7 @@ type podChecker struct {
 	*World
 	networks map[plan.NADRef]*validate.Addressing
 	devices  map[string][]dravalidate.Device // by claim
-	owners   map[networkAddress]string       // the first pod that uses each fixed address
+	owners   map[addressUse]string           // the first pod that uses each fixed address
 	warnings []rule.Finding
 }
 
@@ -32,9 +32,15 @@ type networkAddress struct {
 	address string
 }
 
+// addressUse keeps the VMs of a cluster apart from pods, which include their own launchers.
+type addressUse struct {
+	networkAddress
+	storedVM bool
+}
+
 // checkAddresses finds conflicts between networks and between pods.
 func (w *World) checkAddresses(devices map[string][]dravalidate.Device) []rule.Finding {
-	c := podChecker{World: w, networks: map[plan.NADRef]*validate.Addressing{}, devices: devices, owners: map[networkAddress]string{}}
+	c := podChecker{World: w, networks: map[plan.NADRef]*validate.Addressing{}, devices: devices, owners: map[addressUse]string{}}
 	var networks []*validate.Addressing
 	for _, nad := range w.Set.NADs {
 		a := validate.Addresses(nad.Ref, nad.Config, (&node{w: w}).read)
@@ -112,11 +118,12 @@ func (c *podChecker) use(pod, field string, a networkAddress) {
 	if workload.surges {
 		c.warn(rule.FixedAddressRollout, pod, field, "a rolling update starts the new pod while the old one still has the address %s; set spec.strategy.type to Recreate", a.address)
 	}
-	switch {
-	case workload.stored || a.network.Name == "":
-	case c.owners[a] != "":
-		c.warn(rule.DuplicateAddress, pod, field, "%s also uses %s on network %s/%s; give each pod its own address", c.owners[a], a.address, a.network.Namespace, a.network.Name)
+	switch use := (addressUse{a, workload.stored}); {
+	case workload.stored && !workload.vm, a.network.Name == "":
+	case c.owners[use] != "":
+		c.warn(rule.DuplicateAddress, pod, field, "%s also uses %s on network %s/%s; give each pod its own address",
+			c.owners[use], a.address, a.network.Namespace, a.network.Name)
 	default:
-		c.owners[a] = pod
+		c.owners[use] = pod
 	}
 }

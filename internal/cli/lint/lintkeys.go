@@ -44,8 +44,9 @@ func checkKeys(o manifests.Object) []Finding {
 		c.nadFields(o.Node, "", "apiVersion", "kind", "metadata", "spec", "status")
 		c.nadFields(child(o.Node, "spec"), "spec.", "config")
 	}
-	for key := range pairs(child(o.Node, c.metaPath...)) {
+	for key, value := range pairs(child(o.Node, c.metaPath...)) {
 		c.spelling(key)
+		c.copiedStatus(key, scalar(value))
 	}
 	c.placement(o.Node, nil)
 	return c.found
@@ -78,6 +79,15 @@ func (c *keyChecker) spelling(key *yaml.Node) {
 		c.warn(rule.MisplacedKey, key, field, "has no effect here; move it to the "+nadKind)
 	case prefix == "k8s.v1.cni.cncf.io" || prefix == "v1.multus-cni.io":
 		c.warn(rule.UnknownKey, key, field, fmt.Sprintf("has no effect; Weft reads %s and %s", plan.NetworksAnnotation, plan.DefaultNetworkAnnotation))
+	}
+}
+
+// copiedStatus warns about a template whose pods the admission policy weft-network-status would refuse.
+// Like that policy, it takes a slash or a JSON escape for the name of a NAD.
+func (c *keyChecker) copiedStatus(key *yaml.Node, value string) {
+	if c.Template != nil && key.Value == plan.StatusAnnotation && strings.ContainsAny(value, `/\`) {
+		c.warn(rule.CopiedNetworkStatus, key, "annotation "+key.Value,
+			"is written by the node; with services.enabled or policy.enabled, no pod can be created from this template until you remove it")
 	}
 }
 

@@ -20,6 +20,7 @@ type workload struct {
 	replicas int  // distinguishes only none, one and several
 	surges   bool // an update runs the old and the new pod at once
 	stored   bool // a workload from a cluster, whose own pods may be in the input too
+	vm       bool
 	claims   []claimRef
 	listings []claimListing // parallel to claims
 	ips      []netip.Addr   // of a running pod
@@ -34,6 +35,7 @@ func (r claimRef) object() string {
 
 func newWorkload(o manifests.Object) workload {
 	w := workload{replicas: 1, stored: o.Template != nil && child(o.Node, "metadata", "uid") != nil}
+	w.vm = strings.HasPrefix(o.Kind, "VirtualMachine")
 	spec, phase := child(o.Node, "spec"), scalar(child(o.Node, "status", "phase"))
 	switch n, err := strconv.Atoi(scalar(cmp.Or(child(spec, "replicas"), child(spec, "parallelism")))); {
 	case facts.Finished(phase):

@@ -4,7 +4,9 @@
 package manifests
 
 import (
+	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -15,15 +17,36 @@ import (
 
 const kubeVirtGroup = "kubevirt.io"
 
+// vmInterface is an element of a VM's spec.domain.devices.interfaces.
+type vmInterface struct {
+	field  string
+	mac    string
+	bridge bool // it has the bridge binding
+}
+
+// vmRequest is an element of the annotation that KubeVirt writes.
+type vmRequest struct {
+	Namespace string `json:"namespace,omitempty"`
+	Name      string `json:"name"`
+	MAC       string `json:"mac,omitempty"`
+
+	networkName string // as the VM spells it
+}
+
 // addVMNetworks makes pod the launcher of a VM with the given spec. As KubeVirt does, it turns the VM's
 // Multus networks into the pod's annotations.
 func (pod *Pod) addVMNetworks(v *fieldReader, spec map[string]*yaml.Node) {
-	pod.VM, pod.Launcher = true, true
+	pod.VM = true
+	pod.Launcher = true
 	pod.Claims = true // the VM's spec does not show the devices that KubeVirt or a webhook will request
-	names := map[string][]string{}
+	pod.VMFields = map[string]string{}
+	pod.VMBridges = map[string]string{}
+	interfaces := v.vmInterfaces(spec)
+	requests := map[string][]vmRequest{}
 	for i, n := range yamltext.Elements(spec["networks"]) {
+		network := v.object(n, "spec.networks")
 		field := fmt.Sprintf("spec.networks[%d].multus", i)
-		multus := v.object(v.object(n, "spec.networks")["multus"], field)
+		multus := v.object(network["multus"], field)
 		if len(multus) == 0 {
 			continue // the pod network
 		}
@@ -31,20 +54,63 @@ func (pod *Pod) addVMNetworks(v *fieldReader, spec map[string]*yaml.Node) {
 		if name == "" {
 			v.fail(field+".networkName", "is missing")
 		}
+		iface := interfaces[v.text(network, fmt.Sprintf("spec.networks[%d].", i), "name")]
 		key := plan.NetworksAnnotation
 		if isDefault := yamltext.Target(multus["default"]); isDefault != nil && isDefault.Value == "true" {
 			key = plan.DefaultNetworkAnnotation
+			iface.mac = "" // KubeVirt requests it only from secondary networks
 		}
-		if pod.VMFields == nil {
-			pod.VMFields = map[string]string{}
+		element := fmt.Sprintf("annotation %s[%d]", key, len(requests[key]))
+		for _, part := range []string{"", ".name", ".namespace"} {
+			pod.VMFields[element+part] = field + ".networkName"
 		}
-		pod.VMFields[fmt.Sprintf("annotation %s[%d]", key, len(names[key]))] = field + ".networkName"
-		names[key] = append(names[key], name)
+		pod.VMFields[element+".mac"] = iface.field + ".macAddress"
+		if iface.bridge {
+			pod.VMBridges[element] = iface.field + ".bridge"
+		}
+		requests[key] = append(requests[key], newVMRequest(name, iface.mac))
 	}
 	if pod.Annotations == nil {
 		pod.Annotations = map[string]string{}
 	}
-	for key, list := range names {
-		pod.Annotations[key] = strings.Join(list, ",")
+	for key, list := range requests {
+		pod.Annotations[key] = vmAnnotation(list)
 	}
+}
+
+// vmInterfaces returns a VM's interfaces by name.
+func (r *fieldReader) vmInterfaces(spec map[string]*yaml.Node) map[string]vmInterface {
+	const list = "spec.domain.devices.interfaces"
+	devices := r.object(r.object(spec["domain"], "spec.domain")["devices"], "spec.domain.devices")
+	all := map[string]vmInterface{}
+	for i, n := range yamltext.Elements(devices["interfaces"]) {
+		field := fmt.Sprintf("%s[%d]", list, i)
+		fields := r.object(n, field)
+		bridge := yamltext.Target(fields["bridge"])
+		if !isNull(bridge) && r.marks != nil {
+			r.marks[field+".bridge"] = Mark{Line: r.offset + bridge.Line, Column: bridge.Column}
+		}
+		all[r.text(fields, field+".", "name")] = vmInterface{field: field, mac: r.text(fields, field+".", "macAddress"), bridge: !isNull(bridge)}
+	}
+	return all
+}
+
+func newVMRequest(networkName, mac string) vmRequest {
+	if namespace, name, qualified := strings.Cut(networkName, "/"); qualified {
+		return vmRequest{Namespace: namespace, Name: name, MAC: mac, networkName: networkName}
+	}
+	return vmRequest{Name: networkName, MAC: mac, networkName: networkName}
+}
+
+// vmAnnotation lists the requests in the short form, unless one has a MAC address.
+func vmAnnotation(requests []vmRequest) string {
+	if slices.ContainsFunc(requests, func(r vmRequest) bool { return r.MAC != "" }) {
+		text, _ := json.Marshal(requests) // strings cannot fail
+		return string(text)
+	}
+	var names []string
+	for _, r := range requests {
+		names = append(names, r.networkName)
+	}
+	return strings.Join(names, ",")
 }

@@ -1,0 +1,88 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lint_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// vmDoc returns a VM whose interface, on the document's last line, has the given fields.
+func vmDoc(meta, network, fields string) string {
+	const doc = `---
+apiVersion: kubevirt.io/v1
+kind: VirtualMachine
+metadata: {%s}
+spec:
+  template:
+    spec:
+      networks: [{name: pod, pod: {}}, {name: a, multus: {networkName: %s}}]
+      domain:
+        devices:
+          interfaces:
+            - {name: pod, masquerade: {}, macAddress: "02:00:00:00:00:09"}
+            - {name: a, %s}
+`
+	return fmt.Sprintf(doc, meta, network, fields)
+}
+
+func TestVMInterfaces(t *testing.T) {
+	const (
+		mac       = `bridge: {}, macAddress: "02:00:00:00:00:01"`
+		macField  = " spec.domain.devices.interfaces[1].macAddress"
+		bridged   = "unusable-vm-binding spec.domain.devices.interfaces[1].bridge"
+		duplicate = "duplicate-address" + macField
+	)
+	lan := nadDoc("lan", `"type":"bridge"`)
+	restricted := strings.Replace(lan, "{name: lan}", "{name: lan, annotations: {weftnet.github.io/forbidden-requests: mac}}", 1)
+	launcher := podDoc("launcher", `,"mac":"02:00:00:00:00:01"`)
+	for name, c := range map[string]struct {
+		text string
+		want []string
+	}{
+		"own addresses":     {text: lan + vmDoc("name: a", "lan", mac) + vmDoc("name: b", "default/lan", strings.Replace(mac, "01", "02", 1))},
+		"copied":            {lan + vmDoc("name: a", "lan", mac) + vmDoc("name: b", "default/lan", `macAddress: "02-00-00-00-00-01"`), []string{duplicate}},
+		"a pod's address":   {lan + launcher + vmDoc("name: a", "lan", mac), []string{duplicate}},
+		"its own launcher":  {text: lan + launcher + vmDoc("name: a, uid: u", "lan", mac)},
+		"copied in cluster": {lan + vmDoc("name: a, uid: u", "lan", mac) + vmDoc("name: b, uid: v", "lan", mac), []string{duplicate}},
+		"invalid":           {lan + vmDoc("name: a", "lan", "macAddress: nonsense"), []string{"invalid-annotation" + macField}},
+		"forbidden":         {restricted + vmDoc("name: a", "lan", mac), []string{"forbidden-network" + macField}},
+		"bridge on macvlan": {nadDoc("lan", `"type":"macvlan"`) + vmDoc("name: a", "lan", "bridge: {}"), []string{bridged}},
+		"bridge on ipvlan":  {nadDoc("lan", `"plugins":[{"type":"ipvlan"},{"type":"tuning"}]`) + vmDoc("name: a", "lan", "bridge: {}"), []string{bridged}},
+		"passthru":          {text: nadDoc("lan", `"type":"macvlan","mode":"passthru"`) + vmDoc("name: a", "lan", mac)},
+		"another binding":   {text: nadDoc("lan", `"type":"macvlan"`) + vmDoc("name: a", "lan", "binding: {name: passt}")},
+	} {
+		var got []string
+		for _, f := range findings(t, c.text) {
+			got = append(got, string(f.Rule)+" "+f.Field)
+			if last := strings.Count(c.text, "\n"); f.Source.Line != last {
+				t.Errorf("%s: %v: want line %d", name, f, last)
+			}
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+	if got := findings(t, vmDoc("name: a", "other/lan", mac)); len(got) != 1 || got[0].Field != "spec.networks[1].multus.networkName" {
+		t.Errorf("a missing network beside a MAC address: got %v, want a finding about networkName", got)
+	}
+}
+
+func TestNetworkStatusInTemplate(t *testing.T) {
+	const (
+		annotations = `{annotations: {k8s.v1.cni.cncf.io/network-status: '[{"name":"%s"}]'}`
+		deployment  = "{apiVersion: apps/v1, kind: Deployment, metadata: {name: d}, spec: {template: {metadata: " + annotations + "}}}}"
+		pod         = "{apiVersion: v1, kind: Pod, metadata: " + annotations + ", name: p}}"
+	)
+	if got := findings(t, fmt.Sprintf(deployment, "default/lan")); len(got) != 1 || got[0].Rule != "copied-network-status" {
+		t.Errorf("got %v, want the warning copied-network-status", got)
+	}
+	for _, text := range []string{fmt.Sprintf(deployment, "cilium"), fmt.Sprintf(pod, "default/lan")} {
+		if got := findings(t, text); len(got) > 0 {
+			t.Errorf("%s: got %v, want nothing", text, got)
+		}
+	}
+}
