@@ -42,13 +42,14 @@ addresses through the API server. Before installation it checks whether Weft can
 On a node, as root, it checks the CNI configuration, plugins, agent, state directory and mounts.
 Paths default to those of the agent, then to those in the published CNI configuration.
 
-With --migrate it checks a node for a migration from Multus: a fault blocks the migration, and a
-warning is a difference to review. With --nic it describes an SR-IOV NIC for a bug report.
+With --migrate it checks for a migration from Multus: a fault blocks the migration, and a warning is
+a difference to review. For a cluster it also prints the Helm values and the commands to run, or with
+--node checks that Multus can be stopped there. With --nic it describes an SR-IOV NIC for a bug report.
 
 Exit codes: 0 no faults (warnings are allowed), 1 a fault was found, 2 invalid usage.`,
 		Example: `  weft doctor --cluster
   weft doctor --root /host                    # a node's file system, mounted at /host
-  weft doctor --migrate --kubeconfig admin.conf --node worker-1
+  weft doctor --migrate --cluster             # the steps from Multus to Weft
   weft doctor --nic ens1f0
   weft doctor --kubeconfig admin.conf --service-account kube-system/weft-agent`,
 		Args: noArgs("; for another node, use weft explain node NAME"),
@@ -56,7 +57,7 @@ Exit codes: 0 no faults (warnings are allowed), 1 a fault was found, 2 invalid u
 	}
 	flags := cmd.Flags()
 	flags.BoolVar(&o.cluster, "cluster", false, "check the whole cluster instead of this node")
-	flags.BoolVar(&o.migrate, "migrate", false, "check this node for a migration from Multus")
+	flags.BoolVar(&o.migrate, "migrate", false, "check for a migration from Multus, and print its steps")
 	flags.StringVar(&o.nic, "nic", "", "describe the NIC that has this interface name")
 	flags.StringVarP(&o.output, "output", "o", "table", "table or json")
 	flags.StringVar(&o.node.Root, "root", "", "mount point of the node's file system; all other paths are relative to it")
@@ -67,7 +68,7 @@ Exit codes: 0 no faults (warnings are allowed), 1 a fault was found, 2 invalid u
 	flags.StringVar(&o.node.ServiceAccount, "service-account", "", "check the RBAC permissions of this NAMESPACE/NAME (default: the kubeconfig's user)")
 	flags.StringVar(&o.node.CNIDir, "cni-dir", "", "with --migrate: Multus' cache directory (default: cniDir in its configuration)")
 	flags.StringVar(&o.node.DaemonConf, "daemon-config", "", "with --migrate: the Multus daemon's configuration (default: multus.d/daemon-config.json in --conf-dir)")
-	flags.StringVar(&o.node.NodeName, "node", "", "with --migrate: check only the pods on this node")
+	flags.StringVar(&o.node.NodeName, "node", "", "with --migrate: check only this node and its pods")
 	o.flags(cmd)
 	return cmd
 }
@@ -91,7 +92,7 @@ func (o *doctorOptions) run(cmd *cobra.Command, _ []string) error {
 
 // selectMode switches to the cluster check when nothing points to a node.
 func (o *doctorOptions) selectMode(cmd *cobra.Command) error {
-	nodeFlags := o.node != doctor.Options{} || o.migrate || o.nic+o.socket != ""
+	nodeFlags := o.node != doctor.Options{NodeName: o.node.NodeName} || o.nic+o.socket != ""
 	if o.cluster && nodeFlags {
 		return cli.Usagef("--cluster cannot be combined with flags that check one node")
 	}
@@ -149,6 +150,9 @@ func (o *doctorOptions) check(ctx context.Context) (*doctor.Report, error) {
 			return nil, err
 		}
 		defer client.Close()
+		if o.cluster && o.migrate {
+			return doctor.MigrateCluster(ctx, client, o.node.NodeName)
+		}
 		if o.cluster {
 			return doctor.Cluster(ctx, client)
 		}

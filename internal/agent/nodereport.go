@@ -34,6 +34,9 @@ func (a *Agent) nodeReport() nodereport.Report {
 		if why, remedy := journal.Unwritable(state.Paths.StateDir); why != "" {
 			r.Problems = append(r.Problems, "the state directory "+state.Paths.StateDir+" "+why+"; "+remedy)
 		}
+		if state.Conf.Published {
+			r.Conflist = state.Conf.Path
+		}
 		r.OtherPlugins = otherPlugins(&r, a.observer.Sandboxes())
 		if a.cluster.SyncError() == nil {
 			reportHostLinks(&r, a.cluster.NADs(), local.Links)

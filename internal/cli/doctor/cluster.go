@@ -29,6 +29,7 @@ type clusterDoctor struct {
 	api    *rest.Client
 	nodes  []corev1.Node
 	agents map[string]*cluster.Agent // by node; empty before installation
+	sets   []*daemonSet
 	nads   []rest.Object
 	pods   []get.Pod // unfinished pods that request networks
 
@@ -40,19 +41,21 @@ type clusterDoctor struct {
 // Cluster checks all nodes, networks and addresses. If Weft is not installed, it
 // checks whether it can be. It fails only if the nodes or agents cannot be listed.
 func Cluster(ctx context.Context, api *rest.Client) (*Report, error) {
-	d := &clusterDoctor{Report: newReport(), api: api}
-	var err error
-	if d.nodes, err = rest.List[corev1.Node](ctx, api, rest.Query{Resource: rest.Nodes()}); err != nil {
+	d, err := newClusterDoctor(ctx, api, newReport())
+	if err != nil {
 		return nil, err
 	}
-	d.nodes = slices.DeleteFunc(d.nodes, func(n corev1.Node) bool { return !cluster.Supported(&n) })
-	if d.agents, err = cluster.Agents(ctx, api); err != nil {
-		return nil, err
+	if err := d.listDaemonSets(ctx); err != nil {
+		d.skip("Multus, Cilium and service meshes: %v", err)
 	}
-	if d.checkOtherSoftware(ctx); len(d.agents) == 0 {
-		d.preflight(ctx)
-	} else {
+	d.checkOtherSoftware(ctx)
+	if len(d.agents) > 0 {
+		d.warnAboutMultus()
 		d.checkAgents()
+		d.checkVersions()
+	} else if !d.refuseOpenShift() {
+		d.warnAboutMultus()
+		d.preflight(ctx)
 	}
 	listed := d.listNetworks(ctx)
 	if pods := d.checkPods(ctx); listed {
@@ -66,6 +69,28 @@ func Cluster(ctx context.Context, api *rest.Client) (*Report, error) {
 	}
 	d.checkAddresses(ctx)
 	return d.Report, nil
+}
+
+// newClusterDoctor reads the nodes and their agents.
+func newClusterDoctor(ctx context.Context, api *rest.Client, report *Report) (*clusterDoctor, error) {
+	nodes, err := rest.List[corev1.Node](ctx, api, rest.Query{Resource: rest.Nodes()})
+	if err != nil {
+		return nil, err
+	}
+	agents, err := cluster.Agents(ctx, api)
+	if err != nil {
+		return nil, err
+	}
+	nodes = slices.DeleteFunc(nodes, func(n corev1.Node) bool { return !cluster.Supported(&n) })
+	return &clusterDoctor{Report: report, api: api, nodes: nodes, agents: agents}, nil
+}
+
+func (d *clusterDoctor) listDaemonSets(ctx context.Context) error {
+	all, err := d.api.List(ctx, rest.DaemonSets(), "")
+	for _, o := range all {
+		d.sets = append(d.sets, parseDaemonSet(o))
+	}
+	return err
 }
 
 func (d *clusterDoctor) checkAgents() {
@@ -94,7 +119,7 @@ func (d *clusterDoctor) checkAgents() {
 		d.ok("nodes", "Weft is healthy on %d of %s", healthy, output.Count(len(d.nodes), "node"))
 	}
 	if len(versions) > 1 {
-		d.add(ResultWarn, "versions", "the agents run different versions: "+output.Some(slices.Sorted(maps.Keys(versions))), "finish the DaemonSet's rollout")
+		d.add(ResultWarn, versionsCheck, "the agents run different versions: "+output.Some(slices.Sorted(maps.Keys(versions))), "finish the DaemonSet's rollout")
 	}
 }
 

@@ -41,7 +41,11 @@ func (d *doctor) readConfs() {
 	if d.state != nil {
 		d.ConfDir = cmp.Or(d.ConfDir, d.state.State.Paths.ConfDir)
 	}
-	d.ConfDir = cmp.Or(d.ConfDir, defaultConfDir)
+	d.layout = d.root.findLayout(d.ConfDir)
+	if d.state == nil && d.ConfDir == "" && d.layout.platform != "generic" {
+		d.info("platform", "found the directories of %s; --conf-dir and --bin-dir select others", d.layout.platform)
+	}
+	d.ConfDir = cmp.Or(d.ConfDir, d.layout.confDir)
 	dir := d.root.path(d.ConfDir)
 	entries, err := os.ReadDir(dir)
 	if err != nil {

@@ -28,6 +28,10 @@ import (
 func Migrate(ctx context.Context, o Options) *Report {
 	d := &doctor{Options: o, Report: newReport(), root: hostRoot(o.Root)}
 	_ = d.queryAgent(ctx) // there is no agent before the migration
+	if _, err := os.Stat(d.root.path(openShiftConf)); err == nil {
+		d.add(ResultFault, "platform", openShiftText, "keep Multus on this cluster")
+		return d.Report
+	}
 	d.readConfs()
 	d.choosePaths()
 	d.findAliases()
@@ -38,7 +42,7 @@ func Migrate(ctx context.Context, o Options) *Report {
 	m.checkDefaultNetwork()
 	m.checkNames()
 	m.checkCilium()
-	m.checkIsolation()
+	m.checkIsolation(m.keys)
 	m.checkMultusCache()
 	m.checkSandboxes()
 	m.checkObjects(ctx)
@@ -48,6 +52,9 @@ func Migrate(ctx context.Context, o Options) *Report {
 	m.checkSELinux()
 	return m.Report
 }
+
+// openShiftConf is where OpenShift's network operator puts Multus' file.
+const openShiftConf = "/etc/kubernetes/cni/net.d/" + multusPrefix
 
 // migration adds Multus' configuration to a doctor.
 type migration struct {
@@ -96,7 +103,7 @@ func (m *migration) readDaemon() {
 	b, err := m.readFile(path)
 	if err != nil {
 		if shim, _ := m.keys.Get("type"); string(shim) == `"multus-shim"` || m.DaemonConf != "" {
-			m.skip("the Multus daemon's settings: %s%s: %v (if they are in a ConfigMap, save it to a file and pass --daemon-config)", string(m.root), path, err)
+			m.skip("the Multus daemon's settings: %s%s: %v (if they are in a ConfigMap, weft doctor --migrate --cluster reads them)", string(m.root), path, err)
 		}
 		return
 	}
@@ -113,10 +120,10 @@ func (m *migration) readDaemon() {
 	}
 }
 
-// daemonKeys configure only the Multus daemon and shim.
+// daemonKeys configure only the Multus daemon and shim. Thin Multus writes cniConf, but never reads it.
 var daemonKeys = []string{
 	"chrootDir", "socketDir", "daemonSocketDir", "perNodeCertificate", "connectionLimit", "metricsPort", "enablePprof", "multusConfigFile",
-	"cniConfigDir", "multusAutoconfigDir", "multusMasterCNI", "forceCNIVersion", "overrideNetworkName",
+	"cniConfigDir", "multusAutoconfigDir", "multusMasterCNI", "forceCNIVersion", "overrideNetworkName", "cniConf",
 }
 
 // checkKeys reports which Multus settings must be copied to the agent.
@@ -131,7 +138,7 @@ func (m *migration) checkKeys() {
 			idle = append(idle, key)
 		case !slices.ContainsFunc(netconf.Keys(), func(k netconf.Key) bool { return k.Name == key }):
 			m.addAt(ResultWarn, check, m.from[key], key, "is unknown to Weft and to Multus v4.3", "check the spelling; Weft ignores it with a warning")
-		case m.isDefault(key, string(raw)):
+		case isDefault(key, string(raw)):
 		case m.compareKey(check, key, string(raw), own):
 			carried = append(carried, key)
 		}
@@ -159,7 +166,7 @@ func (m *migration) weftKeys() *netconf.Object {
 }
 
 // isDefault reports whether raw is Weft's default for key.
-func (m *migration) isDefault(key, raw string) bool {
+func isDefault(key, raw string) bool {
 	if raw == "null" || raw == `""` {
 		return true
 	}
@@ -179,13 +186,13 @@ var criticalKeys = []string{"namespaceIsolation", "cniDir"}
 
 // compareKey reports whether Weft has the same value for key, and adds a finding if not.
 func (m *migration) compareKey(check, key, raw string, own *netconf.Object) bool {
-	agentKey := key
-	if key == "confDir" { // the agent's cni.confDir is the runtime's directory
-		agentKey = "networkConfDir"
-	}
-	remedy := fmt.Sprintf("set cni.%s: %s in the agent's configuration", agentKey, compact(raw))
+	remedy := fmt.Sprintf("set cni.%s: %s in the agent's configuration", agentKey(key), compact(raw))
 	if path := strings.Trim(raw, `"`); strings.HasPrefix(path, "/host/") || strings.HasPrefix(path, "/hostroot/") {
-		m.addAt(ResultWarn, check, m.from[key], key, "is "+path+", a path inside the Multus container", "set cni."+agentKey+" in the agent's configuration to the corresponding host path")
+		if own != nil && own.Text(key) != "" && strings.HasSuffix(filepath.Clean(path), own.Text(key)) {
+			return true
+		}
+		m.addAt(ResultWarn, check, m.from[key], key, "is "+path+", a path inside the Multus container",
+			"set cni."+agentKey(key)+" in the agent's configuration to the corresponding host path")
 		return false
 	}
 	if own == nil {
@@ -219,7 +226,7 @@ func (m *migration) checkValues(check string) {
 // checkNames checks that Weft's file will sort first once Multus' is removed.
 func (m *migration) checkNames() {
 	const check = "conf name"
-	name := "00-weft.conflist"
+	name := migrationConfName
 	for _, c := range m.files {
 		if c.weft() && !c.multus() {
 			name = c.name
@@ -260,7 +267,7 @@ func (m *migration) checkBinaries() {
 	}
 }
 
-// checkMultusRunning warns if Multus runs beside Weft, since both write to confDir and network-status.
+// checkMultusRunning reports whether Multus runs, and warns if it could mistake Weft's file for the primary network.
 func (m *migration) checkMultusRunning(socket string) {
 	const check = "multus runs"
 	running := ""
@@ -277,14 +284,13 @@ func (m *migration) checkMultusRunning(socket string) {
 			running = "the Multus process " + name + " is running"
 		}
 	}
-	switch {
-	case running == "":
+	if running == "" {
 		m.ok(check, "the Multus daemon is not running")
-	case m.weftKeys() != nil:
-		m.addAt(ResultWarn, check, "Multus' DaemonSet", "", running+", and Weft's configuration is published: if Multus restarts now, it may select Weft as its default network",
-			"remove Multus from this node now: docs/migrate/multus.md")
-	default:
-		m.info(check, "%s: remove Multus from the node once Weft's configuration exists", running)
+		return
+	}
+	m.info(check, "%s", running)
+	if i := slices.IndexFunc(m.files, func(c nodeConf) bool { return c.weft() && !c.alias }); i >= 0 {
+		m.checkConfName(m.files[i].name)
 	}
 }
 
@@ -328,7 +334,7 @@ func (m *migration) checkDefaultNetwork() {
 	switch {
 	case errors.Is(choice.Fault, conflist.ErrNone):
 		m.addAt(ResultFault, check, "directory "+m.ConfDir, "", "has no configuration for the primary CNI plugin",
-			"restore the file; Multus' --rename-conf-file may have renamed it")
+			"if the runtime uses another directory, set --conf-dir and --bin-dir; otherwise restore the file, which Multus' --rename-conf-file may have renamed")
 		return
 	case choice.Fault != nil:
 		m.add(ResultFault, check, output.FirstError(choice.Fault), "set the agent's cni.primaryConf to the primary CNI plugin's file")
@@ -357,7 +363,7 @@ func (m *migration) compareDefault(check, path, name string) {
 	switch {
 	case m.file == "":
 	case strings.Contains(cluster, "/"):
-		if i := slices.IndexFunc(m.files, func(c nodeConf) bool { return c.name == base }); i >= 0 && m.files[i].weft() {
+		if i := slices.IndexFunc(m.files, func(c nodeConf) bool { return c.name == base }); base == conflist.AliasFile || i >= 0 && m.files[i].weft() {
 			m.addAt(ResultFault, check, "file "+m.file, "clusterNetwork", attachedTwice, removeMultus)
 			return
 		}
@@ -417,9 +423,9 @@ func (m *migration) checkChained(path string, types []string) {
 }
 
 // checkIsolation notes the one case in which Weft isolates namespaces more strictly than Multus.
-func (m *migration) checkIsolation() {
-	if raw, _ := m.keys.Get("namespaceIsolation"); string(raw) == "true" {
-		m.add(ResultInfo, "isolation", "unlike Multus, Weft also applies namespaceIsolation to the annotation "+plan.DefaultNetworkAnnotation,
+func (r *Report) checkIsolation(settings *netconf.Object) {
+	if raw, _ := settings.Get("namespaceIsolation"); string(raw) == "true" {
+		r.add(ResultInfo, "isolation", "unlike Multus, Weft also applies namespaceIsolation to the annotation "+plan.DefaultNetworkAnnotation,
 			"add the namespaces of such networks, for example kube-system or ovn-kubernetes, to cni.globalNamespaces")
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -146,16 +147,10 @@ func readCache(dir string) ([]cachedSandbox, error) {
 // checkObjects lints the cluster's NADs and this node's pods.
 func (m *migration) checkObjects(ctx context.Context) {
 	if m.API == nil {
-		m.skip("networks and pods, and whether Weft accepts them (needs --kubeconfig)")
+		m.skip("networks and pods, and whether Weft accepts them (weft doctor --migrate --cluster checks them, and prints this cluster's steps)")
 		return
 	}
-	sets, err := m.API.List(ctx, rest.DaemonSets(), "")
-	if err != nil {
-		m.skip("the dynamic networks controller: %v", err)
-	}
-	for _, set := range sets {
-		m.checkHotPlugController(set)
-	}
+	m.addSteps(ctx)
 	nads, err := m.API.List(ctx, rest.NADs(), "")
 	if err != nil {
 		m.skip("networks and pods: %v", err)
@@ -168,9 +163,9 @@ func (m *migration) checkObjects(ctx context.Context) {
 		dhcp = dhcp || slices.Contains(n.IPAM, "dhcp")
 	}
 	m.checkDHCP(dhcp)
-	pods := m.pods(ctx)
+	objects := lint.Objects{NADs: nads, Pods: m.pods(ctx)}
 	dir := m.root.path(cmp.Or(m.keys.Text("confDir"), netconf.Defaults().ConfDir))
-	m.lint(lint.LintOnNode(ctx, m.keys, dir, lint.Objects{NADs: nads, Pods: pods}), len(nads), len(pods))
+	m.addMigrationLint(lint.LintOnNode(ctx, m.keys, dir, objects), objects)
 }
 
 // pods returns the pods that request networks on this node, or on all nodes if its name is unknown.
@@ -187,39 +182,46 @@ func (m *migration) pods(ctx context.Context) []rest.Object {
 	return slices.DeleteFunc(all, needsNoNetworks)
 }
 
-// lint converts lint findings to checks.
-func (m *migration) lint(report *lint.Report, nads, pods int) {
-	refused := map[string]bool{}
-	for _, f := range report.Faults {
-		check, remedy := "networks", "fix the network, or new pods that use it will not start; weft lint -f FILE shows the line"
-		if strings.HasPrefix(f.Object, "pod ") {
-			check, remedy = "pods", "fix the pod template before migrating; the pod keeps running, but its replacement will not start"
+// addMigrationLint converts lint findings to checks.
+func (r *Report) addMigrationLint(report *lint.Report, objects lint.Objects) {
+	refused := map[string]map[string]bool{"networks": {}, "pods": {}} // objects by check
+	count := map[rule.ID]int{}
+	for _, f := range slices.Concat(report.Faults, report.Warnings) {
+		check := checkOf(f)
+		if check == ipamCheck {
+			check = "networks"
 		}
-		if strings.Contains(f.Text, "globalNamespaces") {
-			remedy = "add the network's namespace to cni.globalNamespaces in the agent's configuration"
+		if f.Severity == rule.Fault && refused[check] != nil {
+			refused[check][f.Object] = true
 		}
-		refused[f.Object] = true
-		m.addAt(ResultFault, check, f.Object, f.Field, f.Text, remedy)
-	}
-	for _, f := range report.Warnings {
-		if f.Rule == rule.CapturedClusterTraffic {
-			m.addAt(ResultWarn, "default-route", f.Object, f.Field, "Multus can leave the old default route in place, but Weft replaces it once the pod is recreated: "+f.Text,
-				"list the pod CIDR and any node-local DNS address in the Helm value agent.config.cni.clusterRoutes; without the agent, add the Service range too")
-		} else if strings.HasPrefix(f.Object, "pod ") || strings.HasPrefix(f.Object, "Network") {
-			m.info("lint", "%s: %s", cmp.Or(strings.TrimSpace(f.Object+" "+f.Field), "lint"), f.Text)
+		count[f.Rule]++
+		if count[f.Rule] <= maxPerRule {
+			r.addMigrationFinding(f)
 		}
 	}
-	for _, of := range []struct {
-		check, prefix string
-		total         int
-	}{{"networks", "NetworkAttachmentDefinition ", nads}, {"pods", "pod ", pods}} {
-		bad := 0
-		for object := range refused {
-			if strings.HasPrefix(object, of.prefix) {
-				bad++
-			}
+	for _, id := range slices.Sorted(maps.Keys(count)) {
+		if more := count[id] - maxPerRule; more > 0 {
+			r.info("lint", "%d more findings of rule %s are not shown", more, id)
 		}
-		m.ok(of.check, "Weft accepts %d of %d", of.total-bad, of.total)
+	}
+	r.ok("networks", "Weft accepts %d of %d", len(objects.NADs)-len(refused["networks"]), len(objects.NADs))
+	r.ok("pods", "Weft accepts %d of %d", len(objects.Pods)-len(refused["pods"]), len(objects.Pods))
+}
+
+func (r *Report) addMigrationFinding(f lint.Finding) {
+	switch check := checkOf(f); {
+	case f.Rule == rule.CapturedClusterTraffic:
+		r.addAt(ResultWarn, "default-route", f.Object, f.Field, "Multus can leave the old default route in place, but Weft replaces it once the pod is recreated: "+f.Text,
+			"list the pod CIDR and any node-local DNS address in the Helm value agent.config.cni.clusterRoutes; without the agent, add the Service range too")
+	case f.Severity != rule.Fault:
+		r.info("lint", "%s: %s", strings.TrimSpace(f.Object+" "+f.Field), f.Text)
+	case f.Rule == rule.ForbiddenNetwork:
+		r.addAt(ResultFault, check, f.Object, f.Field, f.Text,
+			"allow the request before migrating; with namespaceIsolation, add the network's namespace to the Helm value agent.config.cni.globalNamespaces")
+	case check == "pods":
+		r.addAt(ResultFault, check, f.Object, f.Field, f.Text, "fix the pod template before migrating; the pod keeps running, but its replacement will not start")
+	default:
+		r.addAt(ResultFault, "networks", f.Object, f.Field, f.Text, "fix the network, or new pods that use it will not start; weft lint -f FILE shows the line")
 	}
 }
 

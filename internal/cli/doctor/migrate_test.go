@@ -84,7 +84,7 @@ func TestMigrateFiles(t *testing.T) {
 			"ok multus conf: /etc/cni/net.d/00-multus.conf calls multus-shim", "ok multus daemon: daemon-config.json was loaded",
 			"info multus keys: these Multus settings do not need to be copied to Weft: cniVersion, name, type, clusterNetwork, capabilities, daemonSocketDir",
 			"ok default network: Weft uses /etc/cni/net.d/10-pods.conflist (network pods)",
-			"info conf name: 00-multus.conf sorts before 00-weft.conflist", "ok multus records: 1 file in /var/lib/cni/multus, 1 of them readable",
+			"info conf name: 00-multus.conf sorts before 00-multus.conflist.weft.conflist", "ok multus records: 1 file in /var/lib/cni/multus, 1 of them readable",
 			"ok pods from before: the runtime's CNI cache lists 1 pod attached by Multus", "ok plugins: 3 of 3", "info multus programs: multus-shim belongs to Multus", "ok multus runs: the Multus daemon is not running",
 		}},
 		"already migrated": {
@@ -190,7 +190,7 @@ func TestMigrateFiles(t *testing.T) {
 				h.write(etc+"00-a.conflist", primaryConf)
 			},
 			wants: []string{
-				"fault conf name: file /etc/cni/net.d/00-a.conflist: sorts before 00-weft.conflist",
+				"fault conf name: file /etc/cni/net.d/00-a.conflist: sorts before 00-multus.conflist.weft.conflist",
 				"warn default network: Weft uses /etc/cni/net.d/00-a.conflist",
 			},
 		},
@@ -236,7 +236,19 @@ func TestMigrateFiles(t *testing.T) {
 		},
 		"Multus beside Weft": {
 			edit:  func(h *host) { h.published(""); h.write("run/multus/multus.sock", "") },
-			wants: []string{"warn multus runs: Multus' DaemonSet: /run/multus/multus.sock exists, and Weft's configuration is published"},
+			wants: []string{"warn multus runs: file 00-weft.conflist: a restarting Multus would take this file"},
+		},
+		"Multus beside Weft, with the guide's name": {
+			edit: func(h *host) {
+				h.write(etc+migrationConfName, strings.Replace(ownConf, `"agentSocket":"SOCKET"`, `"readinessindicatorfile":"/run/ready"`, 1))
+				h.setMultusKeys("readinessindicatorfile", `"/host/run/ready"`)
+				h.write("run/multus/multus.sock", "")
+			},
+			wants: []string{"info multus runs: exists", "ok multus keys: the same values for readinessindicatorfile"},
+		},
+		"Multus calls Weft's alias": {
+			edit:  func(h *host) { h.setMultusKeys("clusterNetwork", `"/host/etc/cni/net.d/zz-weft.conflist"`) },
+			wants: []string{"fault default network: clusterNetwork: points to Weft's own configuration"},
 		},
 		"SELinux": {
 			edit:  func(h *host) { h.write("sys/fs/selinux/enforce", "1") },
@@ -326,7 +338,7 @@ func TestMigrateClusterObjects(t *testing.T) {
 	}
 }
 
-// The daemon's socket, live or stale, is a warning once Weft's configuration exists.
+// The daemon's socket counts whether it is live or stale.
 func TestMigrateDetectsSocket(t *testing.T) {
 	h := newMultusHost(t)
 	wantFinding := func(want string) {
@@ -348,11 +360,9 @@ func TestMigrateDetectsSocket(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.(*net.UnixListener).SetUnlinkOnClose(false)
-	wantFinding("info: /run/multus/multus.sock accepts connections: remove Multus")
-	h.published("")
-	wantFinding("warn: Multus' DaemonSet: /run/multus/multus.sock accepts connections, and Weft's configuration is published")
+	wantFinding("info: /run/multus/multus.sock accepts connections")
 	l.Close() // leaves a stale socket
-	wantFinding("warn: Multus' DaemonSet: /run/multus/multus.sock exists, and Weft's configuration is published")
+	wantFinding("info: /run/multus/multus.sock exists")
 	h.remove("run/multus")
 	wantFinding("ok: the Multus daemon is not running")
 }
@@ -400,7 +410,7 @@ func TestMigrateDetectsProcess(t *testing.T) {
 	start("multus-daemon")
 	m := &migration{doctor: &doctor{Report: newReport()}}
 	m.checkMultusRunning(h.path("no.sock"))
-	if got := m.Checks[0].Text; !strings.Contains(got, "is running: remove Multus") {
+	if got := m.Checks[0].Text; !strings.Contains(got, "multus-daemon is running") {
 		t.Errorf("beside a process multus-daemon: %q", got)
 	}
 }

@@ -24,7 +24,7 @@ import (
 )
 
 // Options configures the node checks. Paths are host paths. An empty path is taken from the agent,
-// then from the published configuration, then from the defaults.
+// then from the published configuration, then from the distribution's defaults.
 type Options struct {
 	// Root is the mount point of the node's file system. If it is set, only files are checked.
 	Root                                  string
@@ -77,10 +77,11 @@ func Node(ctx context.Context, o Options) *Report {
 type doctor struct {
 	Options
 	*Report
-	root  hostRoot
-	state *debug.NodeAnswer // nil if the agent did not respond
-	files []nodeConf        // confDir, in the runtime's order
-	own   *netconf.Conf     // the first valid Weft configuration, or nil
+	root   hostRoot
+	layout layout            // the distribution's directories
+	state  *debug.NodeAnswer // nil if the agent did not respond
+	files  []nodeConf        // confDir, in the runtime's order
+	own    *netconf.Conf     // the first valid Weft configuration, or nil
 }
 
 const (
@@ -95,10 +96,13 @@ func (d *doctor) choosePaths() {
 	if d.state != nil {
 		paths = d.state.State.Paths
 	}
-	own := cmp.Or(d.own, netconf.Defaults())
+	own := d.own
+	if own == nil {
+		own = &netconf.Conf{BinDir: d.layout.binDir, StateDir: netconf.DefaultStateDir}
+	}
 	d.BinDir = cmp.Or(d.BinDir, paths.BinDir, own.BinDir)
 	d.StateDir = cmp.Or(d.StateDir, paths.StateDir, own.StateDir)
-	d.KubeletDir = cmp.Or(d.KubeletDir, paths.KubeletDir, own.KubeletDir, defaultKubeletDir)
+	d.KubeletDir = cmp.Or(d.KubeletDir, paths.KubeletDir, own.KubeletDir, d.layout.kubeletDir)
 }
 
 // queryAgent must run before the other checks, which use the agent's paths.

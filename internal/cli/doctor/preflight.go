@@ -119,36 +119,43 @@ const ciliumRemedy = "set cni.exclusive=false in Cilium's Helm values and restar
 
 // checkOtherSoftware looks for DaemonSets and settings that affect Weft.
 func (d *clusterDoctor) checkOtherSoftware(ctx context.Context) {
-	sets, err := d.api.List(ctx, rest.DaemonSets(), "")
-	if err != nil {
-		d.skip("Multus, Cilium and service meshes: %v", err)
-	}
-	for _, set := range sets {
-		name, object := set.Meta.Name, "DaemonSet "+set.Meta.Namespace+"/"+set.Meta.Name
-		switch {
-		case name == "weft-agent" && len(d.agents) == 0:
-			d.addAt(ResultFault, "install", object, "", "has no pods", "kubectl describe daemonset -n "+set.Meta.Namespace+" "+name)
-		case d.checkHotPlugController(set):
+	for _, set := range d.sets {
+		d.checkHotPlugController(set)
+		switch name := set.Name; {
+		case name == agentSet && len(d.agents) == 0 && !hasNodeSwitch(set):
+			d.addAt(ResultFault, "install", set.String(), "", "has no pods", "kubectl describe daemonset -n "+set.Namespace+" "+name)
 		case isPolicyDaemon(name):
-			d.otherEnforcer = object
-		case strings.Contains(name, "multus"):
-			d.addAt(ResultWarn, "multus", object, "", "Multus is installed, and Weft replaces it", "follow docs/migrate/multus.md")
+			d.otherEnforcer = set.String()
 		case strings.HasPrefix(name, "istio-cni"), name == "linkerd-cni":
-			d.info("mesh", "%s appends its plugin to Weft's CNI configuration; Weft preserves that entry", object)
+			d.info("mesh", "%s appends its plugin to Weft's CNI configuration; Weft preserves that entry", set)
 		case name == "cilium":
-			d.checkCilium(ctx, set.Meta.Namespace)
+			d.checkCilium(ctx, set.Namespace)
 		}
 	}
 }
 
-// checkHotPlugController warns if set is Multus' dynamic networks controller, and reports whether it is.
-func (r *Report) checkHotPlugController(set rest.Object) bool {
-	if !strings.Contains(set.Meta.Name, "dynamic-networks-controller") {
-		return false
+// hasNodeSwitch reports whether a migration has restricted Weft to labelled nodes, of which there may be none yet.
+func hasNodeSwitch(set *daemonSet) bool { return set.Spec.Template.Spec.NodeSelector["weft"] == "on" }
+
+func (d *clusterDoctor) warnAboutMultus() {
+	for _, set := range d.sets {
+		if asMultus(set) != nil {
+			d.addAt(ResultWarn, "multus", set.String(), "", "Multus is installed, and Weft replaces it", "weft doctor --migrate --cluster prints the steps")
+		}
 	}
-	r.addAt(ResultWarn, "hot-plug", "DaemonSet "+set.Meta.Namespace+"/"+set.Meta.Name, "", "needs the Multus daemon and does not work with Weft",
-		"remove it together with Multus, and enable Weft's hot-plug with the Helm value upkeep.hotPlug=true")
-	return true
+}
+
+// isHotPlugController reports whether set is Multus' dynamic networks controller.
+func isHotPlugController(set *daemonSet) bool {
+	const name = "dynamic-networks-controller"
+	return strings.Contains(set.Name, name) || set.has(name)
+}
+
+func (r *Report) checkHotPlugController(set *daemonSet) {
+	if isHotPlugController(set) {
+		r.addAt(ResultWarn, "hot-plug", set.String(), "", "needs the Multus daemon and does not work with Weft",
+			"remove it together with Multus, and enable Weft's hot-plug with the Helm value upkeep.hotPlug=true")
+	}
 }
 
 func (d *clusterDoctor) checkCilium(ctx context.Context, namespace string) {
@@ -164,9 +171,11 @@ func (d *clusterDoctor) checkCilium(ctx context.Context, namespace string) {
 // IsNode reports whether the file system at root has a kubelet's or Weft's directory.
 // /etc/cni is no evidence, because container tools create it on workstations too.
 func IsNode(root string) bool {
-	return slices.ContainsFunc([]string{
-		defaultKubeletDir, "/var/lib/k0s/kubelet", "/var/snap/microk8s/common/var/lib/kubelet", "/run/weft", netconf.Defaults().StateDir,
-	}, func(dir string) bool {
+	dirs := []string{"/run/weft", netconf.Defaults().StateDir}
+	for _, l := range layouts() {
+		dirs = append(dirs, l.kubeletDir)
+	}
+	return slices.ContainsFunc(dirs, func(dir string) bool {
 		_, err := os.Stat(filepath.Join(root, dir))
 		return !errors.Is(err, fs.ErrNotExist)
 	})

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/cnierr"
@@ -47,6 +48,16 @@ type Report struct {
 	Checks []Check `json:"checks"`
 	// Unseen lists the checks that could not run, and why.
 	Unseen []string `json:"unseen"`
+	// Steps are those of a migration from Multus.
+	Steps []Step `json:"steps,omitempty"`
+}
+
+// A Step is a group of commands for a POSIX shell. A command may have several lines.
+type Step struct {
+	ID       string   `json:"id"` // stable name, such as "finish"
+	Title    string   `json:"title"`
+	Notes    []string `json:"notes,omitempty"`
+	Commands []string `json:"commands"`
 }
 
 func newReport() *Report { return &Report{Checks: []Check{}, Unseen: []string{}} }
@@ -65,7 +76,7 @@ func (r *Report) Summary() string {
 	return fmt.Sprintf("%s, %s, %d ok, %d informational", output.Count(n[ResultFault], "fault"), output.Count(n[ResultWarn], "warning"), n[ResultOK], n[ResultInfo])
 }
 
-// WriteTable prints each check, followed by its remedy.
+// WriteTable prints each check, followed by its remedy, and then the steps.
 func (r *Report) WriteTable(w io.Writer) error {
 	p := output.Page{W: w}
 	rows := make([][]string, len(r.Checks))
@@ -79,6 +90,16 @@ func (r *Report) WriteTable(w io.Writer) error {
 		}
 	}
 	p.List("Not checked:", r.Unseen)
+	if len(r.Steps) > 0 {
+		p.Line("\n# Fix any fault above, and then run these steps one at a time. docs/migrate/multus.md explains them.")
+	}
+	for _, step := range r.Steps {
+		p.Line("\n## %s", step.Title)
+		for _, note := range step.Notes {
+			p.Line("# %s", output.OneLine(note))
+		}
+		p.Line("%s", strings.Join(step.Commands, "\n"))
+	}
 	return p.Err
 }
 

@@ -41,6 +41,9 @@ type Report struct {
 	// Problems prevent pods from getting their networks; Warnings do not.
 	Problems []string `json:"problems,omitempty"`
 	Warnings []string `json:"warnings,omitempty"`
+	// Conflist is the path of Weft's conflist while it is in place, even if the runtime prefers another
+	// file. Agents of 0.4.0 and older omit it.
+	Conflist string `json:"conflist,omitempty"`
 	// Plugins lists the binaries in BinDir. It is empty if they are unknown.
 	Plugins []string `json:"plugins,omitempty"`
 	BinDir  string   `json:"binDir,omitempty"`

@@ -1,0 +1,185 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"path"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/weftnet/weft/internal/cli/explain"
+	"github.com/weftnet/weft/internal/cli/get"
+	"github.com/weftnet/weft/internal/cli/lint"
+	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/kube/rest"
+)
+
+// MigrateCluster checks a cluster for a migration from Multus, and returns the steps of that migration.
+// It needs only the API server. If node is set, it checks instead that Multus can be stopped there.
+func MigrateCluster(ctx context.Context, api *rest.Client, node string) (*Report, error) {
+	d, err := newClusterDoctor(ctx, api, newReport())
+	if err != nil {
+		return nil, err
+	}
+	if node != "" {
+		return d.Report, d.checkTakeOver(ctx, node)
+	}
+	if err := d.listDaemonSets(ctx); err != nil {
+		return nil, err
+	}
+	if d.refuseOpenShift() {
+		return d.Report, nil
+	}
+	d.checkOtherSoftware(ctx)
+	if len(d.agents) == 0 {
+		d.preflight(ctx)
+	}
+	settings := d.planMigration(ctx)
+	if !d.listNetworks(ctx) {
+		return d.Report, nil
+	}
+	pods, err := api.List(ctx, rest.Pods(), "")
+	if err != nil {
+		d.skip("pods, and whether Weft accepts their annotations: %v", err)
+	}
+	objects := lint.Objects{NADs: d.nads, Pods: slices.DeleteFunc(pods, needsNoNetworks)}
+	confDir := cmp.Or(settings.Text("networkConfDir"), netconf.Defaults().ConfDir)
+	d.addMigrationLint(lint.LintOnNode(ctx, settings, confDir, objects), objects)
+	d.checkIsolation(settings)
+	return d.Report, nil
+}
+
+// addSteps adds the cluster's steps to the check of one node.
+func (m *migration) addSteps(ctx context.Context) {
+	d, err := newClusterDoctor(ctx, m.API, m.Report)
+	if err == nil {
+		err = d.listDaemonSets(ctx)
+	}
+	if err != nil {
+		m.skip("this cluster's steps, and the dynamic networks controller: %v", err)
+		return
+	}
+	for _, s := range d.sets {
+		d.checkHotPlugController(s)
+	}
+	if !d.refuseOpenShift() {
+		d.planMigration(ctx)
+	}
+}
+
+const openShiftText = "OpenShift is not supported, because its network operator manages Multus and restores it"
+
+// refuseOpenShift reports whether the cluster runs OpenShift or OKD, and adds a fault if so.
+func (d *clusterDoctor) refuseOpenShift() bool {
+	found := slices.ContainsFunc(d.nodes, func(n corev1.Node) bool { return n.Labels["node.openshift.io/os_id"] != "" }) ||
+		slices.ContainsFunc(d.sets, func(s *daemonSet) bool { return s.Namespace == "openshift-multus" })
+	if found {
+		d.add(ResultFault, "platform", openShiftText, "keep Multus on this cluster")
+	}
+	return found
+}
+
+// planMigration sets d.Steps, and returns the settings that they give to Weft.
+func (d *clusterDoctor) planMigration(ctx context.Context) *netconf.Object {
+	m := d.findMultus()
+	if m == nil {
+		return &netconf.Object{}
+	}
+	p := &migrationPlan{multus: m, weft: helmRelease{"kube-system", "weft"}}
+	for i := range d.nodes {
+		info := d.nodes[i].Status.NodeInfo
+		p.platform = cmp.Or(p.platform, platform(&d.nodes[i]))
+		p.crio = p.crio || strings.HasPrefix(info.ContainerRuntimeVersion, "cri-o")
+		p.oldKubernetes = p.oldKubernetes || olderThan(info.KubeletVersion, 1, 32)
+	}
+	for _, s := range d.sets {
+		// Anyone can create a DaemonSet of this name, but not its pods; see cluster.Agents.
+		if s.Name == agentSet && (s.Namespace == "kube-system" || d.hasAgentIn(s.Namespace)) {
+			p.installed = true
+			p.weft = helmRelease{s.Namespace, cmp.Or(releaseOf(s.Annotations).name, "weft")}
+		}
+	}
+	p.settings = d.readSettings(ctx, m, layoutOf(p.platform))
+	p.owner = d.findOwner(ctx, m)
+	d.Steps = p.steps()
+	return p.settings.cni
+}
+
+func (d *clusterDoctor) hasAgentIn(namespace string) bool {
+	for _, agent := range d.agents {
+		if agent.Namespace == namespace {
+			return true
+		}
+	}
+	return false
+}
+
+// findMultus returns Multus' DaemonSet, or nil if there is not exactly one.
+func (d *clusterDoctor) findMultus() *multusSet {
+	const check = "multus"
+	var all []*multusSet
+	for _, s := range d.sets {
+		if m := asMultus(s); m != nil {
+			all = append(all, m)
+		}
+	}
+	// A DaemonSet without pods may be for another architecture, or be a tenant's.
+	if running := slices.DeleteFunc(slices.Clone(all), func(m *multusSet) bool { return m.Status.Pods == 0 }); len(running) > 0 {
+		all = running
+	}
+	switch len(all) {
+	case 0:
+		d.info(check, "no DaemonSet runs Multus, so there are no steps; docs/install.md installs Weft")
+		return nil
+	case 1:
+		d.info(check, "%s runs %s", all[0], all[0].container.Image)
+		return all[0]
+	}
+	var names []string
+	for _, m := range all {
+		names = append(names, m.Namespace+"/"+m.Name)
+	}
+	d.add(ResultFault, check, "several DaemonSets run Multus, but the steps are for one: "+output.Some(names), "replace them with one DaemonSet for all nodes")
+	return nil
+}
+
+// checkTakeOver checks that Weft would attach a node's new pods if Multus' file disappeared now.
+func (d *clusterDoctor) checkTakeOver(ctx context.Context, name string) error {
+	const check = "take-over"
+	i := slices.IndexFunc(d.nodes, func(n corev1.Node) bool { return n.Name == name })
+	if i < 0 {
+		return errors.New("node " + name + " not found, or it does not run Linux")
+	}
+	d.Node = name
+	agent := d.agents[name]
+	if agent == nil || agent.Report == nil || agent.Report.Conflist == "" || agent.DeletionTimestamp != nil {
+		problem, remedy := agent.Problem()
+		d.add(ResultFault, check, "Weft has not written its conflist yet: "+cmp.Or(problem, "the agent is older than this command"),
+			"keep Multus running on this node; if this lasts, "+cmp.Or(remedy, "install the chart of this command's version"))
+		return nil
+	}
+	d.ok(check, "%s is in place, so Multus can be stopped on this node", agent.Report.Conflist)
+	d.checkConfName(path.Base(agent.Report.Conflist))
+	if d.listNetworks(ctx) {
+		needed := get.NeededPlugins(d.nads)
+		for _, plugin := range get.NodeHealth(&d.nodes[i], agent, needed).MissingPlugins {
+			d.addAt(ResultWarn, "plugins", "plugin "+plugin, "", "is missing; needed by "+output.Some(needed[plugin]), explain.InstallPlugins)
+		}
+	}
+	return nil
+}
+
+// checkConfName warns if a starting Multus would take Weft's file for the primary network.
+func (r *Report) checkConfName(name string) {
+	if !strings.HasPrefix(name, multusPrefix) {
+		r.addAt(ResultWarn, "multus runs", "file "+name, "", "a restarting Multus would take this file for the primary network, and pods could not start",
+			"stop Multus on this node; install Weft beside Multus only with agent.config.cni.confName="+migrationConfName)
+	}
+}

@@ -1,0 +1,163 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/yamltext"
+)
+
+const (
+	ownerCheck = "multus chart"
+	nadCRD     = "network-attachment-definitions.k8s.cni.cncf.io"
+	// rancherChart is the chart that k3s and RKE2 install. Its pods have its name as the label app.
+	rancherChart = "rke2-multus"
+)
+
+// helmRelease identifies a Helm release. It is zero for an object that Helm does not manage.
+type helmRelease struct{ namespace, name string }
+
+func releaseOf(annotations map[string]string) helmRelease {
+	return helmRelease{annotations["meta.helm.sh/release-namespace"], annotations["meta.helm.sh/release-name"]}
+}
+
+// multusOwner describes what installed Multus, and what else it supplies.
+type multusOwner struct {
+	release   helmRelease
+	helmChart *rest.Meta   // the HelmChart object through which k3s or RKE2 manages the release, or nil
+	values    string       // for its HelmChartConfig: the present values, changed to leave Multus out
+	reapplier string       // a tool that applies Multus' objects again, or ""
+	addOns    []*daemonSet // the release's other DaemonSets
+	ownsCRDs  bool         // uninstalling the release may delete CRDs
+	hotPlug   bool         // the dynamic networks controller runs
+}
+
+// findOwner reports what manages Multus' DaemonSet.
+func (d *clusterDoctor) findOwner(ctx context.Context, m *multusSet) *multusOwner {
+	o := &multusOwner{release: releaseOf(m.Annotations), reapplier: reapplier(m.daemonSet)}
+	o.hotPlug = slices.ContainsFunc(d.sets, isHotPlugController)
+	if o.release.name != "" {
+		o.addOns = slices.DeleteFunc(slices.Clone(d.sets), func(s *daemonSet) bool { return s == m.daemonSet || releaseOf(s.Annotations) != o.release })
+		o.ownsCRDs = d.ownsCRDs(ctx, o.release)
+		d.findHelmChart(ctx, m, o)
+		d.info(ownerCheck, "%s belongs to the Helm release %s/%s", m, o.release.namespace, o.release.name)
+	}
+	if m.installsPlugins() {
+		d.info(ownerCheck, "%s also installs CNI plugins; Weft's values turn on referencePlugins.enabled, so that new nodes get the reference plugins", m)
+	}
+	for _, s := range o.addOns {
+		switch {
+		case isHotPlugController(s): // reported with the other software
+		case s.has("whereabouts"):
+			d.info(ownerCheck, "the release also supplies whereabouts (%s); the steps keep it, and docs/migrate/whereabouts.md replaces it", s)
+		case s.has("dhcp"):
+			d.info(ownerCheck, "the release also supplies the DHCP daemon (%s); the steps keep it, and docs/guides/dhcp.md replaces it", s)
+		default:
+			d.info(ownerCheck, "the release also supplies %s; the steps keep it", s)
+		}
+	}
+	if o.reapplier != "" {
+		d.addAt(ResultWarn, ownerCheck, m.String(), "", "is applied by "+o.reapplier+", which may revert the steps and bring Multus back",
+			"suspend it before step 2; when you remove Multus from it, make sure that it does not prune the CRD "+nadCRD)
+	}
+	return o
+}
+
+// reapplier names the tool that keeps a DaemonSet in line with a source, from the marks that it leaves.
+func reapplier(s *daemonSet) string {
+	for _, mark := range []struct{ key, tool string }{
+		{"helm.toolkit.fluxcd.io/name", "the Flux HelmRelease "},
+		{"kustomize.toolkit.fluxcd.io/name", "the Flux Kustomization "},
+		{"argocd.argoproj.io/tracking-id", "the Argo CD application "},
+		{"argocd.argoproj.io/instance", "the Argo CD application "},
+		{"objectset.rio.cattle.io/owner-name", "the k3s or RKE2 manifest "},
+	} {
+		if name, _, _ := strings.Cut(cmp.Or(s.Labels[mark.key], s.Annotations[mark.key]), ":"); name != "" {
+			return mark.tool + name
+		}
+	}
+	return ""
+}
+
+// ownsCRDs reports whether a release has a CRD among its templates. In doubt, it does.
+func (d *clusterDoctor) ownsCRDs(ctx context.Context, r helmRelease) bool {
+	crds, err := d.api.Find(ctx, rest.Query{Resource: rest.Definitions(), MetadataOnly: true})
+	if err != nil {
+		d.skip("whether uninstalling Multus' chart would delete CRDs: %v", err)
+	}
+	return err != nil || slices.ContainsFunc(crds, func(crd rest.Object) bool { return releaseOf(crd.Meta.Annotations) == r })
+}
+
+// findHelmChart sets o.helmChart and o.values if the helm-controller of k3s or RKE2 manages the release.
+func (d *clusterDoctor) findHelmChart(ctx context.Context, m *multusSet, o *multusOwner) {
+	const version = "helm.cattle.io/v1"
+	charts, err := d.api.Find(ctx, rest.Query{Resource: rest.NewResource("HelmChart", version, "helmcharts"), Fields: "metadata.name=" + o.release.name})
+	if err != nil && !cluster.NotServed(err) {
+		d.skip("whether a HelmChart object manages Multus: %v", err)
+	}
+	i := slices.IndexFunc(charts, func(c rest.Object) bool {
+		return c.Meta.Name == o.release.name && cmp.Or(specOf(&c).TargetNamespace, c.Meta.Namespace) == o.release.namespace
+	})
+	if i < 0 {
+		return
+	}
+	chart := &charts[i].Meta
+	if m.Spec.Template.Labels["app"] != rancherChart {
+		o.reapplier = "the HelmChart " + chart.Name
+		return
+	}
+	config, err := d.api.Get(ctx, rest.NewResource("HelmChartConfig", version, "helmchartconfigs"), chart.Namespace, chart.Name)
+	if rest.NotFound(err) {
+		config, err = &rest.Object{}, nil
+	}
+	if err == nil {
+		o.values, err = withoutMultus(specOf(config).ValuesContent)
+	}
+	if err != nil {
+		d.skip("the HelmChartConfig %s: %v", chart.Name, err)
+		o.reapplier = "the HelmChart " + chart.Name
+		return
+	}
+	o.helmChart = chart
+}
+
+// helmChartSpec is the part of a HelmChart or HelmChartConfig that doctor reads.
+type helmChartSpec struct{ TargetNamespace, ValuesContent string }
+
+func specOf(o *rest.Object) helmChartSpec {
+	var object struct{ Spec helmChartSpec }
+	_ = json.Unmarshal(o.Raw, &object) // the API server has validated it
+	return object.Spec
+}
+
+// withoutMultus changes the values of rancherChart so that it keeps everything but Multus and its controller.
+func withoutMultus(values string) (string, error) {
+	var all map[string]any // the chart's values have no fixed shape
+	if err := yaml.Unmarshal([]byte(values), &all); err != nil {
+		return "", fmt.Errorf("valuesContent: %w", err)
+	}
+	if all == nil {
+		all = map[string]any{}
+	}
+	for section, key := range map[string]string{"manifests": "daemonSet", "dynamicNetworksController": "enabled"} {
+		keys, ok := all[section].(map[string]any)
+		if !ok {
+			keys = map[string]any{}
+		}
+		keys[key] = false
+		all[section] = keys
+	}
+	text, err := yamltext.Marshal(all)
+	return string(text), err
+}

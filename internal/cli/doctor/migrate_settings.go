@@ -1,0 +1,223 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"maps"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/weftnet/weft/internal/agent/cni/conflist"
+	"github.com/weftnet/weft/internal/cli/lint"
+	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/netconf"
+)
+
+const (
+	// multusPrefix begins the names of the files that thin and thick Multus never take for the primary
+	// network. It is also the name of the file that they write; thin Multus may add "list".
+	multusPrefix = "00-multus.conf"
+	// migrationConfName sorts after Multus' files, and before those of primary networks.
+	migrationConfName = multusPrefix + "list.weft.conflist"
+
+	settingsCheck = "multus settings"
+	primaryRemedy = "put the primary network's configuration into a file in the CNI directory of each node, and name it in agent.config.cni.primaryConf"
+)
+
+// multusSettings is Multus' configuration, as far as the API server shows it.
+type multusSettings struct {
+	keys            *netconf.Object // as Multus reads them
+	cni             *netconf.Object // the same as the Helm value agent.config.cni
+	confDir, binDir string          // on the host
+	files           []string        // the names that Multus' file can have
+	removesFile     bool            // Multus deletes it when it stops
+}
+
+// readSettings reads Multus' flags and ConfigMap. usual supplies the directories that they do not show.
+func (d *clusterDoctor) readSettings(ctx context.Context, m *multusSet, usual layout) *multusSettings {
+	s := &multusSettings{keys: flagKeys(m.flags), cni: &netconf.Object{}, files: []string{multusPrefix, multusPrefix + "list"}}
+	confDir := cmp.Or(m.flags["cni-conf-dir"], "/host"+defaultConfDir)
+	file := cmp.Or(m.flags["multus-conf-file"], "auto")
+	_, tag := imageOf(m.container)
+	s.removesFile = m.flags["cleanup-config-on-exit"] == "true" && !olderThan(tag, 4, 1) // older ones ignore SIGTERM
+	if m.thick && !olderThan(tag, 4, 0) {
+		s.keys.Merge(d.readKeys(ctx, m, cmp.Or(m.flags["config"], path.Join(defaultConfDir, daemonPath))))
+		confDir = cmp.Or(s.keys.Text("cniConfigDir"), confDir)
+		file = cmp.Or(s.keys.Text("multusConfigFile"), "auto")
+		s.removesFile = file == "auto"
+	} else if file != "auto" {
+		s.keys = d.readKeys(ctx, m, file) // Multus then ignores its flags for these keys
+	}
+	if file != "auto" {
+		s.files = []string{path.Base(file)}
+	}
+	s.confDir = cmp.Or(m.hostPath(confDir), usual.confDir)
+	s.binDir = cmp.Or(m.binDir(), usual.binDir)
+	s.cni.Set("confName", netconf.String(migrationConfName))
+	d.carryPrimary(m, s)
+	d.carryKeys(m, s)
+	if !s.sortsFirst() {
+		d.addAt(ResultWarn, settingsCheck, m.String(), "", "writes "+s.files[0]+", which sorts after Weft's file, so Weft takes over as soon as it starts on a node",
+			"treat steps 3 and 4 as one")
+	}
+	return s
+}
+
+// sortsFirst reports whether the runtime prefers Multus' file to Weft's.
+func (s *multusSettings) sortsFirst() bool { return s.files[0] < migrationConfName }
+
+// flagKeys returns the keys that the flags of Multus' entry point stand for.
+func flagKeys(flags map[string]string) *netconf.Object {
+	texts := map[string]string{
+		"global-namespaces": "globalNamespaces", "multus-log-level": "logLevel", "multus-log-file": "logFile", "additional-bin-dir": "binDir",
+		"readiness-indicator-file": "readinessindicatorfile", "multus-master-cni-file-name": "multusMasterCNI", "multus-autoconfig-dir": "multusAutoconfigDir",
+	}
+	switches := map[string]string{"namespace-isolation": "namespaceIsolation", "multus-log-to-stderr": "logToStderr"}
+	keys := &netconf.Object{}
+	for _, name := range slices.Sorted(maps.Keys(flags)) {
+		on, err := strconv.ParseBool(flags[name])
+		switch {
+		case texts[name] != "":
+			keys.Set(texts[name], netconf.String(flags[name]))
+		case switches[name] != "" && err == nil:
+			keys.Set(switches[name], json.RawMessage(strconv.FormatBool(on)))
+		}
+	}
+	return keys
+}
+
+// readKeys returns the keys in a file of Multus' container, or none.
+func (d *clusterDoctor) readKeys(ctx context.Context, m *multusSet, file string) *netconf.Object {
+	var o *netconf.Object
+	text, err := m.readFile(ctx, d.api, file)
+	if err == nil {
+		o, err = netconf.ParseObject(text)
+	}
+	if err != nil {
+		d.addAt(ResultWarn, settingsCheck, m.String(), "", "cannot read the settings in "+file+": "+output.FirstError(err),
+			"add them to weft-values.yaml under agent.config.cni, above all namespaceIsolation; the check of the node in step 3 compares them")
+		return &netconf.Object{}
+	}
+	if own, _ := lint.MetaPlugin(o); own != nil {
+		o = own
+	}
+	keys := &netconf.Object{}
+	for _, key := range o.Keys() {
+		raw, _ := o.Get(key)
+		keys.Set(spelling(key), raw)
+	}
+	return keys
+}
+
+// spelling returns a key as Weft spells it. Multus ignores letter case.
+func spelling(key string) string {
+	for _, k := range netconf.Keys() {
+		if strings.EqualFold(k.Name, key) {
+			return k.Name
+		}
+	}
+	return key
+}
+
+// carryPrimary makes Weft choose the primary network that Multus has chosen.
+func (d *clusterDoctor) carryPrimary(m *multusSet, s *multusSettings) {
+	dir := cmp.Or(m.hostPath(s.keys.Text("multusAutoconfigDir")), s.confDir)
+	file := s.keys.Text("clusterNetwork")
+	if m.thick && path.IsAbs(file) {
+		file = cmp.Or(m.hostPath(file), file)
+	}
+	if name := s.keys.Text("multusMasterCNI"); file == "" && name != "" {
+		file = path.Join(dir, name)
+	}
+	_, inline := s.keys.Get("delegates")
+	switch {
+	case m.flags["rename-conf-file"] == "true":
+		d.addAt(ResultFault, settingsCheck, m.String(), "--rename-conf-file", "hides the primary network's file from Weft",
+			"remove the flag, and on each node remove the ending .old from that file's name")
+	case path.Dir(file) == s.confDir && path.Ext(file) != "":
+		s.cni.Set("primaryConf", netconf.String(file))
+	case file != "":
+		d.addAt(ResultFault, settingsCheck, m.String(), "", "the primary network is "+file+", which is not a file in "+s.confDir, primaryRemedy)
+	case dir != s.confDir:
+		d.addAt(ResultFault, settingsCheck, m.String(), "", "the primary network's file is in "+dir+", but Weft looks in "+s.confDir, primaryRemedy)
+	case inline:
+		d.addAt(ResultWarn, settingsCheck, m.String(), "delegates", "defines the primary network inline, but Weft takes it from a file in "+s.confDir,
+			"if the check of the node in step 3 finds no such file, or another network, "+primaryRemedy)
+	}
+}
+
+// carryKeys copies the keys that the agent passes on to weft-cni.
+func (d *clusterDoctor) carryKeys(m *multusSet, s *multusSettings) {
+	keys := &netconf.Object{}
+	if m.thick { // its defaults are paths in the container too
+		keys.Set("cniDir", netconf.String(netconf.DefaultCNIDir))
+	}
+	keys.Merge(s.keys)
+	if !m.thick && keys.Text("clusterNetwork") == "" {
+		keys.Delete("defaultNetworks") // Multus ignores it then
+	}
+	var carried []string
+	for _, key := range keys.Keys() {
+		raw, _ := keys.Get(key)
+		if m.thick && slices.Contains(pathKeys, key) {
+			raw = d.hostValue(m, key, keys.Text(key))
+		}
+		switch {
+		case key == "binDir" && keys.Text(key) != "" && path.Clean(keys.Text(key)) != s.binDir:
+			d.addAt(ResultWarn, settingsCheck, m.String(), key, "is "+keys.Text(key)+", but Weft searches only "+s.binDir+" and the runtime's directories",
+				"copy the plugins that your networks use to "+s.binDir)
+		case conflist.CheckExtraKey(key) != nil, isDefault(key, string(raw)):
+		default:
+			s.cni.Set(agentKey(key), raw)
+			carried = append(carried, key)
+			d.checkValue(m, key, raw)
+		}
+	}
+	if len(carried) > 0 {
+		d.ok(settingsCheck, "carried over to Weft's values: %s", strings.Join(carried, ", "))
+	}
+}
+
+// pathKeys are the keys that thick Multus reads as paths in its container.
+var pathKeys = []string{"cniDir", "confDir", "logFile", "readinessindicatorfile"}
+
+// hostValue returns the host's path for one of pathKeys, or an empty string.
+func (d *clusterDoctor) hostValue(m *multusSet, key, file string) json.RawMessage {
+	host := m.hostPath(file)
+	switch {
+	case host != "" || file == "":
+	case key == "cniDir":
+		d.addAt(ResultWarn, settingsCheck, m.String(), key, file+" is not on the host, so Weft cannot release the secondary addresses of Multus' pods",
+			"drain each node before you stop Multus on it")
+	default:
+		d.info(settingsCheck, "%s is not carried over, because %s exists only in Multus' container", key, file)
+	}
+	return netconf.String(host)
+}
+
+// checkValue reports a value with which the agent would not start.
+func (d *clusterDoctor) checkValue(m *multusSet, key string, raw json.RawMessage) {
+	conf := &netconf.Object{}
+	conf.Set(key, raw)
+	_, _, err := netconf.Parse(conf.Bytes())
+	for _, f := range cnierr.All(err) {
+		if strings.HasPrefix(f.Field, key) {
+			d.addAt(ResultFault, settingsCheck, m.String(), f.Field, f.Text, "correct the value in weft-values.yaml")
+		}
+	}
+}
+
+// agentKey returns the name of a Multus key in the agent's section cni, where confDir is the runtime's directory.
+func agentKey(key string) string {
+	if key == "confDir" {
+		return "networkConfDir"
+	}
+	return key
+}
