@@ -42,7 +42,8 @@ func TestMigrateFindsTheDistribution(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		expect(t, Migrate(t.Context(), Options{Root: h.dir}), "ok default network: "+l.confDir+"/10-pods.conflist", "ok plugins: 3 of 3 required plugins are in "+l.binDir)
+		expect(t, Migrate(t.Context(), Options{Root: h.dir}),
+			"ok default network: "+l.confDir+"/10-pods.conflist", "ok plugins: 3 of 3 required plugins are in "+l.binDir)
 	}
 
 	h := newMultusHost(t)

@@ -284,6 +284,10 @@ func (m *migration) checkMultusRunning(socket string) {
 			running = "the Multus process " + name + " is running"
 		}
 	}
+	if running == "" && !m.root.isLocal() && m.keys.Text("type") == "multus" {
+		m.skip("whether thin Multus runs (--root checks only files)")
+		return
+	}
 	if running == "" {
 		m.ok(check, "the Multus daemon is not running")
 		return
@@ -426,6 +430,6 @@ func (m *migration) checkChained(path string, types []string) {
 func (r *Report) checkIsolation(settings *netconf.Object) {
 	if raw, _ := settings.Get("namespaceIsolation"); string(raw) == "true" {
 		r.add(ResultInfo, "isolation", "unlike Multus, Weft also applies namespaceIsolation to the annotation "+plan.DefaultNetworkAnnotation,
-			"add the namespaces of such networks, for example kube-system or ovn-kubernetes, to cni.globalNamespaces")
+			"add the namespaces of such networks, for example kube-system or ovn-kubernetes, to the Helm value agent.config.cni.globalNamespaces")
 	}
 }

@@ -132,7 +132,10 @@ func TestMigrationSteps(t *testing.T) {
 	}{
 		"thick manifest": {
 			groups: "thick workload", values: plain,
-			steps:    []string{"kubectl -n kube-system delete daemonset kube-multus-ds", "Never run kubectl delete -f", `"maxUnavailable":3`, "!rm -f", "!cp weft-cni"},
+			steps: []string{
+				"kubectl -n kube-system delete daemonset kube-multus-ds",
+				"Never run kubectl delete -f", `"maxUnavailable":3`, "!rm -f", "!cp weft-cni",
+			},
 			findings: []string{"ok networks: Weft accepts 1 of 1", "ok pods: Weft accepts 1 of 1"},
 		},
 		"thick settings": {
@@ -148,8 +151,14 @@ func TestMigrationSteps(t *testing.T) {
 		},
 		"k3s": {
 			groups: "k3s addOns helmChart", replace: k3s, values: "platform: k3s, " + isolated,
-			steps:    []string{"patch daemonset multus ", "kind: HelmChartConfig", "daemonSet: false", "--conf-dir /var/lib/rancher/k3s/agent/etc/cni/net.d", "!rm -f", "!uninstall multus"},
-			findings: []string{"info multus chart: supplies whereabouts", "info multus chart: supplies the DHCP daemon", "info multus chart: also installs CNI plugins"},
+			steps: []string{
+				"patch daemonset multus ", "kind: HelmChartConfig", "daemonSet: false",
+				"--conf-dir /var/lib/rancher/k3s/agent/etc/cni/net.d", "!rm -f", "!uninstall multus",
+			},
+			findings: []string{
+				"info multus chart: supplies whereabouts",
+				"info multus chart: supplies the DHCP daemon", "info multus chart: also installs CNI plugins",
+			},
 		},
 		"k3s with an old chart and its own directories": {
 			groups: "k3s helmChart", replace: slices.Concat(k3s, []string{"v4.2.2", "v4.0.2", "data/cni/", "data/current/bin/"}),
@@ -157,8 +166,11 @@ func TestMigrationSteps(t *testing.T) {
 			steps:  []string{"rm -f /host/var/lib/rancher/k3s/agent/etc/cni/net.d/00-multus.conf "},
 		},
 		"RKE2": {
-			groups:   "k3s hotPlug helmChart helmChartConfig",
-			replace:  []string{"v1.34.1", "v1.34.1+rke2r1", "/var/lib/rancher/k3s/agent", "", "/var/lib/rancher/k3s/data/cni/", "/opt/cni/bin", "name: multus,", "name: rke2-multus,"},
+			groups: "k3s hotPlug helmChart helmChartConfig",
+			replace: []string{
+				"v1.34.1", "v1.34.1+rke2r1", "/var/lib/rancher/k3s/agent", "",
+				"/var/lib/rancher/k3s/data/cni/", "/opt/cni/bin", "name: multus,", "name: rke2-multus,",
+			},
 			values:   "platform: rke2, upkeep: {hotPlug: true}, " + isolated,
 			steps:    []string{`name: "rke2-multus"`, "daemonSet: false\n      dhcpDaemonSet: true", "dynamicNetworksController:\n      enabled: false"},
 			findings: []string{"warn hot-plug: multus-dnc"},
@@ -182,17 +194,33 @@ func TestMigrationSteps(t *testing.T) {
 			groups: "k3s", replace: []string{"&release {", "&release {helm.toolkit.fluxcd.io/name: cni, "},
 			steps: []string{"!uninstall multus"}, findings: []string{"warn multus chart: the Flux HelmRelease cni"},
 		},
-		"a path for the shell": {groups: "microk8s", replace: []string{"args/cni-network", "it's; $x"}, steps: []string{`'/var/snap/microk8s/current/it'\''s; $x'`}},
-		"unreadable settings":  {groups: "thick", replace: []string{"key: json", "key: other"}, findings: []string{"warn multus settings: has no key other"}},
-		"an invalid setting":   {groups: "thick", replace: []string{setting, `"namespaceIsolation": "yes"`}, findings: []string{"fault multus settings: namespaceIsolation"}},
-		"a NAD as the primary": {groups: "thick", replace: []string{setting, `"clusterNetwork": "pods"`}, findings: []string{"fault multus settings: the primary network is pods"}},
-		"a renamed primary":    {groups: "k3s", replace: []string{"--namespace-isolation", "--rename-conf-file"}, findings: []string{"fault multus settings: --rename-conf-file"}},
+		"a path for the shell": {groups: "microk8s", replace: []string{
+			"args/cni-network",
+			"it's; $x"}, steps: []string{`'/var/snap/microk8s/current/it'\''s; $x'`},
+		},
+		"unreadable settings": {groups: "thick", replace: []string{"key: json", "key: other"}, findings: []string{"warn multus settings: has no key other"}},
+		"an invalid setting": {
+			groups: "thick", replace: []string{setting, `"namespaceIsolation": "yes"`},
+			findings: []string{"fault multus settings: namespaceIsolation"},
+		},
+		"a NAD as the primary": {
+			groups: "thick", replace: []string{setting, `"clusterNetwork": "pods"`},
+			findings: []string{"fault multus settings: the primary network is pods"},
+		},
+		"a renamed primary": {
+			groups: "k3s", replace: []string{"--namespace-isolation", "--rename-conf-file"},
+			findings: []string{"fault multus settings: --rename-conf-file"},
+		},
 		"a cache in the container": {
 			groups: "thick", replace: []string{"hostPath: {path: /var/lib/cni/multus}", "emptyDir: {}"}, findings: []string{"warn multus settings: cniDir"},
 		},
 		"a file of the user's": {
 			groups: "microk8s", replace: []string{"file=auto", "file=/tmp/70-multus.conf"}, steps: []string{"cni-network/70-multus.conf", "!Ready=false"},
 			findings: []string{"warn multus settings: not in a ConfigMap", "warn multus settings: sorts after Weft's file"},
+		},
+		"a tenant's hot-plug controller": {
+			groups: "thick hotPlug", replace: []string{"multus-dnc, namespace: kube-system", "multus-dnc, namespace: shop"},
+			values: plain, findings: []string{"warn hot-plug: shop/multus-dnc"},
 		},
 		"a tenant's imitation":  {groups: "k3s thick", values: plain},
 		"two Multus DaemonSets": {groups: "k3s microk8s", steps: []string{"!kubectl"}, findings: []string{"fault multus: several DaemonSets"}},
@@ -251,7 +279,7 @@ func agentPod(chart, env, report string) string {
 func TestTakeOverWaitsForTheConflist(t *testing.T) {
 	const published = `"conflist": "/etc/cni/net.d/00-multus.conflist.weft.conflist", "problems": ["Multus comes first"]`
 	for report, findings := range map[string][]string{
-		`"problems": ["starting"]`:            {"fault take-over: has not written its conflist yet: starting"},
+		`"problems": ["starting", "b"]`:       {"fault take-over: has not written its conflist yet: starting"},
 		published:                             {"ok take-over: Multus can be stopped"},
 		published + `, "plugins": ["bridge"]`: {"warn plugins: plugin macvlan"},
 		`"conflist": "/etc/00-weft.conflist"`: {"warn multus runs: 00-weft.conflist"},

@@ -46,7 +46,9 @@ type multusOwner struct {
 // findOwner reports what manages Multus' DaemonSet.
 func (d *clusterDoctor) findOwner(ctx context.Context, m *multusSet) *multusOwner {
 	o := &multusOwner{release: releaseOf(m.Annotations), reapplier: reapplier(m.daemonSet)}
-	o.hotPlug = slices.ContainsFunc(d.sets, isHotPlugController)
+	o.hotPlug = slices.ContainsFunc(d.sets, func(s *daemonSet) bool {
+		return isHotPlugController(s) && (s.Namespace == m.Namespace || s.Namespace == "kube-system") // a tenant must not add privileges
+	})
 	if o.release.name != "" {
 		o.addOns = slices.DeleteFunc(slices.Clone(d.sets), func(s *daemonSet) bool { return s == m.daemonSet || releaseOf(s.Annotations) != o.release })
 		o.ownsCRDs = d.ownsCRDs(ctx, o.release)

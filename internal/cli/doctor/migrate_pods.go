@@ -211,7 +211,8 @@ func (r *Report) addMigrationLint(report *lint.Report, objects lint.Objects) {
 func (r *Report) addMigrationFinding(f lint.Finding) {
 	switch check := checkOf(f); {
 	case f.Rule == rule.CapturedClusterTraffic:
-		r.addAt(ResultWarn, "default-route", f.Object, f.Field, "Multus can leave the old default route in place, but Weft replaces it once the pod is recreated: "+f.Text,
+		r.addAt(ResultWarn, "default-route", f.Object, f.Field,
+			"Multus can leave the old default route in place, but Weft replaces it once the pod is recreated: "+f.Text,
 			"list the pod CIDR and any node-local DNS address in the Helm value agent.config.cni.clusterRoutes; without the agent, add the Service range too")
 	case f.Severity != rule.Fault:
 		r.info("lint", "%s: %s", strings.TrimSpace(f.Object+" "+f.Field), f.Text)

@@ -159,15 +159,21 @@ func (p *migrationPlan) removeMultus() (notes, commands []string) {
 	deleteSet := inNamespace + " delete daemonset " + p.multus.Name
 	switch {
 	case o.helmChart != nil:
-		notes = []string{"If a file or Git defines this HelmChartConfig, make the same change there. Keep the chart: it supplies the CRDs and any add-ons."}
+		notes = []string{
+			"If a file or Git defines this HelmChartConfig, make the same change there.",
+			"Keep the HelmChart, and on RKE2 keep multus in the setting cni: uninstalling the chart can delete its CRDs and add-ons.",
+		}
 		return notes, []string{p.configureChart(), inNamespace + " wait --for=delete daemonset/" + p.multus.Name + " --timeout=5m"}
 	case o.reapplier != "":
 		return []string{"Also remove Multus from " + o.reapplier + " before you resume it."}, []string{deleteSet}
 	case o.release.name == "":
 		return []string{"Multus' ConfigMap, service account and RBAC objects remain, unused. You can delete them by name."}, []string{deleteSet}
 	case o.ownsCRDs || len(o.addOns) > 0:
-		note := "Do not uninstall the release " + o.release.name + ", which supplies CRDs or add-ons. Its next upgrade brings Multus back, unless its values turn the DaemonSet off."
-		return []string{note}, []string{deleteSet}
+		notes = []string{
+			"Do not uninstall the release " + o.release.name + ", which supplies CRDs or add-ons.",
+			"Its next upgrade brings Multus back, unless its values turn the DaemonSet off.",
+		}
+		return notes, []string{deleteSet}
 	}
 	return nil, []string{"helm uninstall " + quote(o.release.name) + " -n " + quote(o.release.namespace) + " --wait"}
 }
