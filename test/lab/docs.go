@@ -10,6 +10,9 @@ import (
 	"testing"
 )
 
+// sourceChart stands for the manual's $CHART. It names the lab's image.
+const sourceChart = "deploy/helm/weft"
+
 // Documented returns the arguments of the first command in a page of docs/ that starts with prefix,
 // without the program name. replace holds pairs of placeholders and their values.
 func Documented(tb testing.TB, page, prefix string, replace ...string) []string {
@@ -21,7 +24,8 @@ func Documented(tb testing.TB, page, prefix string, replace ...string) []string 
 	for line := range strings.Lines(string(text)) {
 		command, _, _ := strings.Cut(strings.TrimLeft(line, " $"), " #")
 		if strings.HasPrefix(command, prefix) {
-			return strings.Fields(strings.NewReplacer(replace...).Replace(command))[1:]
+			command = strings.NewReplacer(replace...).Replace(command)
+			return strings.Fields(strings.ReplaceAll(command, "$CHART", sourceChart))[1:]
 		}
 	}
 	tb.Fatalf("docs/%s has no command that starts with %q", page, prefix)

@@ -10,17 +10,16 @@ import (
 	"testing"
 )
 
-// TestMigrateFromMultus is a quick check that the Weft flags and repository paths in the migration
-// guide exist. TestMigrationThickMultus in test/lab/e2e runs the guide's commands.
+// TestMigrateFromMultus is a quick check that the Weft flags in the migration guide exist.
+// TestMigrationThickMultus in test/lab/e2e runs the guide's commands, and those that doctor prints.
 func TestMigrateFromMultus(t *testing.T) {
 	page, err := os.ReadFile("docs/migrate/multus.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	commands := regexp.MustCompile(`(?m)^    weft.*`).FindAllString(string(page), -1)
-	paths := regexp.MustCompile(`deploy/[a-z/-]+`).FindAllString(string(page), -1)
-	if len(commands) == 0 || len(paths) == 0 {
-		t.Fatalf("the guide has %d weft commands and %d paths, want some of each", len(commands), len(paths))
+	if len(commands) == 0 {
+		t.Fatal("the guide has no weft command")
 	}
 	literals := stringConstants(t)
 	for _, command := range commands {
@@ -28,11 +27,6 @@ func TestMigrateFromMultus(t *testing.T) {
 			if !slices.Contains(literals, flag[1]) {
 				t.Errorf("unknown flag --%s in %q", flag[1], command)
 			}
-		}
-	}
-	for _, path := range paths {
-		if _, err := os.Stat(path); err != nil {
-			t.Error(err)
 		}
 	}
 }

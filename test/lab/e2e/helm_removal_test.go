@@ -16,10 +16,7 @@ func TestHelmRemoval(t *testing.T) {
 	r := newRig(t)
 	r.bridgeNAD("bridge", "helm1", "10.92.0.0/24")
 	page := "install.md"
-	documented := func(prefix string) []string {
-		const chart = "deploy/helm/weft"
-		return lab.Documented(t, page, prefix, "dist/weft-0.4.0.tgz", chart, "dist/weft-VERSION.tgz", chart)
-	}
+	documented := func(prefix string) []string { return lab.Documented(t, page, prefix) }
 	helm := func(prefix string, more ...string) {
 		t.Helper()
 		if _, err := r.cp.Helm(t.Context(), append(documented(prefix), more...)...); err != nil {
@@ -32,7 +29,7 @@ func TestHelmRemoval(t *testing.T) {
 	helm("helm install", "--set=referencePlugins.enabled=true")
 	has(t, r.shell("CNI_COMMAND=VERSION /opt/cni/bin/vrf"), "supportedVersions")
 	page = "operations/upgrade.md"
-	helm("helm upgrade weft dist/weft-VERSION")
+	helm("helm upgrade")
 	page = "install.md"
 	helm("helm test")
 	r.step("the missing plugin is installed and helm test passes")

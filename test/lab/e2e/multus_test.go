@@ -104,17 +104,28 @@ func (r *rig) applyWithout(kind, manifest string) {
 	})
 }
 
-// installThickMultus applies Multus' own manifest with a locally built image.
-func (r *rig) installThickMultus() {
+// multusKind is the name of one of Multus' own manifests.
+type multusKind string
+
+const (
+	thickMultus multusKind = "multus-daemonset-thick.yml"
+	thinMultus  multusKind = "multus-daemonset.yml"
+)
+
+// multusFiles are the names that Multus gives its file.
+const multusFiles = multusConf + " " + multusConf + "list"
+
+// installMultusDaemonSet applies Multus' own manifest with a locally built image, and namespace isolation.
+func (r *rig) installMultusDaemonSet(kind multusKind) {
 	r.t.Helper()
 	const bin = "usr/src/multus-cni/bin/"
 	set := r.multusBinaries()
 	multus := image.Image{Name: "localhost/lab/multus:1", Files: map[string]string{bin + "passthru": set.Path("passthru-cni")}}
-	for _, name := range []string{"install_multus", "multus-daemon", "multus-shim"} {
+	for _, name := range []string{"install_multus", "multus-daemon", "multus-shim", "multus", "thin_entrypoint"} {
 		multus.Files[bin+name] = set.Path(name)
 	}
 	// The daemon mounts /run/netns, and containerd passes paths under /var/run/netns.
-	multus.Links = map[string]string{"var/run": "../run"}
+	multus.Links = map[string]string{"var/run": "../run", "install_multus": bin + "install_multus", "thin_entrypoint": bin + "thin_entrypoint"}
 	passwd := filepath.Join(r.t.TempDir(), "passwd") // the daemon looks up its user
 	if err := os.WriteFile(passwd, []byte("root:x:0:0::/:\n"), 0o644); err != nil {
 		r.t.Fatal(err)
@@ -124,24 +135,30 @@ func (r *rig) installThickMultus() {
 	if err := errors.Join(image.Write(archive, multus), r.cp.LoadImage(r.ctx(), archive)); err != nil {
 		r.t.Fatal(err)
 	}
-	manifest := r.upstreamFile("gopkg.in/k8snetworkplumbingwg/multus-cni.v4", "deployments/multus-daemonset-thick.yml")
+	manifest := r.upstreamFile("gopkg.in/k8snetworkplumbingwg/multus-cni.v4", "deployments/"+string(kind))
 	manifest = regexp.MustCompile(`image: \S+`).ReplaceAllString(manifest, "image: "+multus.Name)
 	// Delegates run in the daemon's cgroup, so leave room for several whereabouts processes.
 	manifest = strings.NewReplacer(`"50Mi"`, `"500Mi"`, `"100m"`, `"500m"`).Replace(manifest)
+	manifest = strings.NewReplacer(
+		`"chrootDir":`, `"namespaceIsolation": true, "chrootDir":`,
+		`        - "--multus-conf-file=auto"`, `        - "--multus-conf-file=auto"`+"\n"+`        - "--namespace-isolation"`,
+	).Replace(manifest)
 	r.t.Cleanup(func() {
-		r.multusActive(false)
-		r.shell("rm -rf /opt/cni/bin/multus-shim /opt/cni/bin/passthru /run/multus /etc/cni/multus " + multusDir)
+		if _, err := r.cp.Kubectl(r.ctx(), "", "wait", "--namespace=kube-system", "--for=delete", "pods", "--selector=app=multus", "--timeout=2m"); err != nil {
+			r.t.Error(err)
+		}
+		r.shell("rm -rf /opt/cni/bin/multus* /opt/cni/bin/passthru /run/multus /etc/cni/multus " + multusDir + " " + multusFiles + " " + confDir + "/multus.d")
 	})
 	r.applyWithout("CustomResourceDefinition", manifest) // the NAD CRD must outlive the test
-	r.multusActive(true)
+	r.waitForMultus()
 }
 
-// multusActive waits until the Multus daemon has written or removed its CNI config.
-func (r *rig) multusActive(want bool) {
+// waitForMultus waits until Multus has written its CNI config.
+func (r *rig) waitForMultus() {
 	r.t.Helper()
-	r.wait("the Multus daemon", func() error {
-		if exists := r.glob(multusConf) != ""; exists != want {
-			return fmt.Errorf("%s exists: %t, want %t", multusConf, exists, want)
+	r.wait("Multus", func() error {
+		if r.glob(multusFiles) == "" {
+			return errors.New("it has written no file")
 		}
 		return nil
 	})
