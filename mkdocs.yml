@@ -7,6 +7,7 @@ edit_uri: edit/main/docs/
 site_dir: .cache/site
 strict: true # a broken link fails the build
 hooks: [build/docs/hooks.py]
+extra_css: [site.css]
 
 theme:
   name: material
@@ -15,9 +16,7 @@ theme:
 
 markdown_extensions:
   - toc: {permalink: true}
-  - pymdownx.superfences:
-      custom_fences:
-        - {name: mermaid, class: mermaid, format: !!python/name:pymdownx.superfences.fence_code_format ''}
+  - pymdownx.superfences
 
 nav:
   - Start:
@@ -56,8 +55,10 @@ nav:
       - reference/errors.md
       - reference/cli.md
       - reference/lint-rules.md
+      - reference/helm-values.md
       - reference/configuration.md
       - reference/metrics.md
+      - reference/alerts.md
       - reference/support.md
       - reference/glossary.md
   - Develop:

@@ -19,15 +19,20 @@ const (
 	figuresEnd      = "<!-- End of figures. -->\n"
 )
 
-// headlines returns patterns for the names of the performance page's rows that the README shows.
-// None is from a single run.
-func headlines() []string {
-	return []string{
-		`1 pod, 1 network: ADD`,
-		`1 pod, 8 networks: DEL`,
-		`\d+ pods at once, 2 networks: ADD`,
-		`[\d,]+ NADs: daemon's peak RSS`,
-		`1 address: ADD`,
+// headline is a row of the performance page that the README shows.
+type headline struct {
+	pattern string // for the row's name
+	name    string // in plain words; $1 is the pattern's group
+}
+
+func headlines() []headline {
+	return []headline{
+		{`1 pod, 1 network: ADD`, "Attach a pod with one network"},
+		{`1 pod, 8 networks: DEL`, "Detach a pod with eight networks"},
+		{`(\d+) pods at once, 2 networks: ADD`, "Attach one of $1 pods at once"},
+		{`(\d+) pods, 2 networks: time until all are Running`, "Start $1 pods"},
+		{`([\d,]+) NADs: daemon's peak RSS`, "The daemon's memory with $1 NADs"},
+		{`1 address: ADD`, "Allocate an address"},
 	}
 }
 
@@ -55,26 +60,29 @@ func readme() ([]byte, error) {
 
 func figures(page string) (string, error) {
 	var b strings.Builder
-	b.WriteString("\n| Measurement | Weft | Thick Multus |\n|---|--:|--:|\n")
-	for _, name := range headlines() {
+	fmt.Fprintf(&b, "\n| Measurement | Weft | Thick %s |\n|---|--:|--:|\n", regexp.MustCompile(`Multus [\d.]+\d`).FindString(page))
+	for _, h := range headlines() {
 		// The columns are the name, Weft, thick Multus, thin Multus and whereabouts.
-		row := regexp.MustCompile(`(?m)^\| (` + name + `) \|` + strings.Repeat(` ([^|\n]*) \|`, 4)).FindStringSubmatch(page)
-		if row == nil && strings.Contains(page, "failed or did not run") {
+		row := strings.Split(regexp.MustCompile(`(?m)^\| `+h.pattern+`( \|[^|\n]*){4} \|`).FindString(page), "|")
+		if len(row) == 1 && strings.Contains(page, "failed or did not run") {
 			continue
 		}
-		if row == nil {
-			return "", fmt.Errorf("%s has no row %#q, which %s shows: run make bench", performanceFile, name, readmeFile)
+		if len(row) == 1 {
+			return "", fmt.Errorf("%s has no row %#q, which %s shows: run make bench", performanceFile, h.pattern, readmeFile)
+		}
+		for i := range row {
+			row[i] = strings.TrimSpace(row[i])
 		}
 		other := row[3]
 		if row[5] != "" {
 			other = row[5] + " (whereabouts)"
 		}
-		fmt.Fprintf(&b, "| %s | %s | %s |\n", row[1], row[2], other)
+		fmt.Fprintf(&b, "| %s | %s | %s |\n", regexp.MustCompile(h.pattern).ReplaceAllString(row[1], h.name), row[2], other)
 	}
 	machine := regexp.MustCompile(`(?m)^\d+ cores .+, Linux [^, ]+`).FindString(page)
 	if machine == "" {
 		return "", fmt.Errorf("%s does not describe the host", performanceFile)
 	}
-	fmt.Fprintf(&b, "\nADD attaches a pod and DEL detaches it. Measured with `make bench` on %s. [Performance](%s) has all results, including missed targets.\n\n", machine, performanceFile)
+	fmt.Fprintf(&b, "\nMeasured with `make bench` on %s. [Performance](%s) has all results.\n\n", machine, performanceFile)
 	return b.String(), nil
 }

@@ -73,6 +73,9 @@ func generated(ctx context.Context) (map[string][]byte, error) {
 	}
 	files["docs/reference/configuration.md"] = configuration()
 	files["docs/reference/lint-rules.md"] = rules()
+	if files[alertsFile], err = alerts(); err != nil {
+		return nil, err
+	}
 	if files[vmStatusFile], err = vmStatus(); err != nil {
 		return nil, err
 	}

@@ -96,7 +96,7 @@ func (r row) result() string {
 		notes = append(notes, "met")
 	}
 	for _, who := range []column{thick, thin, whereabouts} {
-		if value, ok := r.Values[who]; ok && r.worse(r.Values[weft], value) {
+		if value, ok := r.Values[who]; ok && r.worse(r.Values[weft], value) && r.format(value) != r.format(r.Values[weft]) {
 			notes = append(notes, "**"+string(who)+" wins**")
 		}
 	}
