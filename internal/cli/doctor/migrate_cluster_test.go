@@ -152,7 +152,7 @@ func TestMigrationSteps(t *testing.T) {
 		"k3s": {
 			groups: "k3s addOns helmChart", replace: k3s, values: "platform: k3s, " + isolated,
 			steps: []string{
-				"patch daemonset multus ", "kind: HelmChartConfig", "daemonSet: false",
+				"patch daemonset multus ", "kind: HelmChartConfig", "failurePolicy: retry", "daemonSet: false",
 				"--conf-dir /var/lib/rancher/k3s/agent/etc/cni/net.d", "!rm -f", "!uninstall multus",
 			},
 			findings: []string{
@@ -171,8 +171,11 @@ func TestMigrationSteps(t *testing.T) {
 				"v1.34.1", "v1.34.1+rke2r1", "/var/lib/rancher/k3s/agent", "",
 				"/var/lib/rancher/k3s/data/cni/", "/opt/cni/bin", "name: multus,", "name: rke2-multus,",
 			},
-			values:   "platform: rke2, upkeep: {hotPlug: true}, " + isolated,
-			steps:    []string{`name: "rke2-multus"`, "daemonSet: false\n      dhcpDaemonSet: true", "dynamicNetworksController:\n      enabled: false"},
+			values: "platform: rke2, upkeep: {hotPlug: true}, " + isolated,
+			steps: []string{
+				"patch helmchartconfig rke2-multus ", "!failurePolicy",
+				"daemonSet: false\n      dhcpDaemonSet: true", "dynamicNetworksController:\n      enabled: false",
+			},
 			findings: []string{"warn hot-plug: multus-dnc"},
 		},
 		"MicroK8s": {

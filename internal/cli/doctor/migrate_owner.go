@@ -35,12 +35,18 @@ func releaseOf(annotations map[string]string) helmRelease {
 // multusOwner describes what installed Multus, and what else it supplies.
 type multusOwner struct {
 	release   helmRelease
-	helmChart *rest.Meta   // the HelmChart object through which k3s or RKE2 manages the release, or nil
-	values    string       // for its HelmChartConfig: the present values, changed to leave Multus out
+	config    *chartConfig // nil unless k3s or RKE2 manages the release
 	reapplier string       // a tool that applies Multus' objects again, or ""
 	addOns    []*daemonSet // the release's other DaemonSets
 	ownsCRDs  bool         // uninstalling the release may delete CRDs
 	hotPlug   bool         // the dynamic networks controller runs
+}
+
+// chartConfig is the HelmChartConfig that leaves Multus out of rancherChart.
+type chartConfig struct {
+	namespace, name string
+	exists          bool
+	spec            helmChartSpec // the fields to set
 }
 
 // findOwner reports what manages Multus' DaemonSet.
@@ -101,7 +107,7 @@ func (d *clusterDoctor) ownsCRDs(ctx context.Context, r helmRelease) bool {
 	return err != nil || slices.ContainsFunc(crds, func(crd rest.Object) bool { return releaseOf(crd.Meta.Annotations) == r })
 }
 
-// findHelmChart sets o.helmChart and o.values if the helm-controller of k3s or RKE2 manages the release.
+// findHelmChart sets o.config if the helm-controller of k3s or RKE2 manages the release.
 func (d *clusterDoctor) findHelmChart(ctx context.Context, m *multusSet, o *multusOwner) {
 	const version = "helm.cattle.io/v1"
 	charts, err := d.api.Find(ctx, rest.Query{Resource: rest.NewResource("HelmChart", version, "helmcharts"), Fields: "metadata.name=" + o.release.name})
@@ -120,22 +126,29 @@ func (d *clusterDoctor) findHelmChart(ctx context.Context, m *multusSet, o *mult
 		return
 	}
 	config, err := d.api.Get(ctx, rest.NewResource("HelmChartConfig", version, "helmchartconfigs"), chart.Namespace, chart.Name)
-	if rest.NotFound(err) {
-		config, err = &rest.Object{}, nil
-	}
-	if err == nil {
-		o.values, err = withoutMultus(specOf(config).ValuesContent)
+	c := &chartConfig{namespace: chart.Namespace, name: chart.Name, exists: err == nil}
+	switch {
+	case c.exists:
+		c.spec.ValuesContent, err = withoutMultus(specOf(config).ValuesContent)
+	case rest.NotFound(err):
+		// A new object's default would override the chart's, and uninstall it after a failed upgrade.
+		c.spec.FailurePolicy = specOf(&charts[i]).FailurePolicy
+		c.spec.ValuesContent, err = withoutMultus("")
 	}
 	if err != nil {
 		d.skip("the HelmChartConfig %s: %v", chart.Name, err)
 		o.reapplier = "the HelmChart " + chart.Name
 		return
 	}
-	o.helmChart = chart
+	o.config = c
 }
 
-// helmChartSpec is the part of a HelmChart or HelmChartConfig that doctor reads.
-type helmChartSpec struct{ TargetNamespace, ValuesContent string }
+// helmChartSpec is the part of a HelmChart or HelmChartConfig that doctor uses.
+type helmChartSpec struct {
+	TargetNamespace string `json:"targetNamespace,omitempty"`
+	FailurePolicy   string `json:"failurePolicy,omitempty"`
+	ValuesContent   string `json:"valuesContent,omitempty"`
+}
 
 func specOf(o *rest.Object) helmChartSpec {
 	var object struct{ Spec helmChartSpec }

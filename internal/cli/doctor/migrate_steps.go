@@ -158,12 +158,12 @@ func (p *migrationPlan) removeMultus() (notes, commands []string) {
 	inNamespace := kubectl(p.multus.Namespace)
 	deleteSet := inNamespace + " delete daemonset " + p.multus.Name
 	switch {
-	case o.helmChart != nil:
+	case o.config != nil:
 		notes = []string{
 			"If a file or Git defines this HelmChartConfig, make the same change there.",
 			"Keep the HelmChart, and on RKE2 keep multus in the setting cni: uninstalling the chart can delete its CRDs and add-ons.",
 		}
-		return notes, []string{p.configureChart(), inNamespace + " wait --for=delete daemonset/" + p.multus.Name + " --timeout=5m"}
+		return notes, []string{o.config.command(), inNamespace + " wait --for=delete daemonset/" + p.multus.Name + " --timeout=5m"}
 	case o.reapplier != "":
 		return []string{"Also remove Multus from " + o.reapplier + " before you resume it."}, []string{deleteSet}
 	case o.release.name == "":
@@ -178,14 +178,14 @@ func (p *migrationPlan) removeMultus() (notes, commands []string) {
 	return nil, []string{"helm uninstall " + quote(o.release.name) + " -n " + quote(o.release.namespace) + " --wait"}
 }
 
-// configureChart returns the command that sets valuesContent, and leaves the HelmChartConfig's other fields.
-func (p *migrationPlan) configureChart() string {
-	const manifest = "apiVersion: helm.cattle.io/v1\nkind: HelmChartConfig\nmetadata: {name: %q, namespace: %q}\nspec:\n  valuesContent: |\n"
-	text := fmt.Appendf(nil, manifest, p.owner.helmChart.Name, p.owner.helmChart.Namespace)
-	for line := range strings.Lines(p.owner.values) {
-		text = append(text, "    "+line...)
+// command creates the object or patches it. kubectl apply would drop the other fields of an existing one.
+func (c *chartConfig) command() string {
+	spec, _ := yamltext.Marshal(map[string]helmChartSpec{"spec": c.spec}) // strings cannot fail
+	if c.exists {
+		return withInput(kubectl(c.namespace)+" patch helmchartconfig "+c.name+" --type=merge --patch-file=/dev/stdin", spec)
 	}
-	return withInput("kubectl apply --server-side --force-conflicts --field-manager=weft-migration -f -", text)
+	manifest := fmt.Appendf(nil, "apiVersion: helm.cattle.io/v1\nkind: HelmChartConfig\nmetadata: {name: %q}\n%s", c.name, spec)
+	return withInput(kubectl(c.namespace)+" create -f -", manifest)
 }
 
 // keepCRD names the usual way of removing Multus that would delete every NAD.

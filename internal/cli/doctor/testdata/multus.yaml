@@ -63,7 +63,7 @@ hotPlug:
     metadata: {name: multus-dnc, namespace: kube-system, annotations: *release}
     spec: {template: {spec: {containers: [{name: c, image: example.com/multus-dynamic-networks-controller}], volumes: [{name: v, hostPath: {path: /run}}]}}}
 helmChart:
-  - {kind: HelmChart, metadata: {name: multus, namespace: kube-system}}
+  - {kind: HelmChart, metadata: {name: multus, namespace: kube-system}, spec: {failurePolicy: retry}}
 helmChartConfig:
   - {kind: HelmChartConfig, metadata: {name: multus, namespace: kube-system}, spec: {valuesContent: "manifests: {dhcpDaemonSet: true}"}}
 ownedCRD:
