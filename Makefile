@@ -204,7 +204,7 @@ e2e-api: ## run the tests that need a real API server
 	cd $(LAB) && $(TEST) $(E2E) ./api/...
 
 # Scenarios that only e2e-full runs.
-LONG := TestTutorial|TestGuides|TestExamples|TestDeviceExamples|TestChaos|TestDiagnosis|TestCilium|TestKubeVirt|TestUnlikeNodes|TestServices|TestPolicy|TestPrimaryNetwork|TestClaimAddresses|TestIPAM|TestIPAMEdits|TestLostLeasedInterface|TestLostBondAndVLAN|TestLaptop|TestUpgrade|TestOrphan|TestTwoMachines|TestWorkloadClaims|TestSharedRDMA|TestMigrationThinMultus|TestMigrationThickMultus|TestAppArmor|TestHelmRemoval|TestWhereaboutsTakeover|TestObservedAddresses
+LONG := TestTutorial|TestGuides|TestExamples|TestDeviceExamples|TestChaos|TestDiagnosis|TestCilium|TestKubeVirt|TestUnlikeNodes|TestServices|TestPolicy|TestPrimaryNetwork|TestClaimAddresses|TestIPAM|TestIPAMEdits|TestLostLeasedInterface|TestLostBondAndVLAN|TestLaptop|TestUpgrade|TestOrphan|TestTwoMachines|TestWorkloadClaims|TestSharedRDMA|TestMigrationThinMultus|TestMigrationThinDaemonSet|TestMigrationThickMultus|TestAppArmor|TestHelmRemoval|TestWhereaboutsTakeover|TestObservedAddresses
 
 .PHONY: e2e
 e2e: e2e-node e2e-machine ## run the scenarios with real pods on real nodes (NODES=1)

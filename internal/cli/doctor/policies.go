@@ -35,6 +35,7 @@ func (d *clusterDoctor) checkPolicies(ctx context.Context) []rest.Object {
 	case len(d.agents) == 0 || !slices.ContainsFunc(all, d.needsEnforcer):
 	case len(open) == 0:
 		d.ok(policyCheck, "the agents enforce the MultiNetworkPolicies")
+	case slices.ContainsFunc(open, func(node string) bool { return isOn(d.agents[node], policyVariable) }): // checkVersions reports it
 	case d.otherEnforcer != "":
 		d.info(policyCheck, "%s enforces the MultiNetworkPolicies; the Helm value policy.enabled replaces it", d.otherEnforcer)
 	default:
