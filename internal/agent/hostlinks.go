@@ -32,7 +32,8 @@ func reportHostLinks(r *nodereport.Report, nads []*informers.NAD, list func() ([
 			byNAD[nad.Namespace+"/"+nad.Name] = link
 		}
 	}
-	if r.Links = byValue; len(byNAD) <= maxListedNADs {
+	r.Links = byValue
+	if len(byNAD) <= maxListedNADs {
 		r.HostLinks = byNAD
 	}
 }

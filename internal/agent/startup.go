@@ -16,7 +16,9 @@ const startupPoll = time.Second
 
 // trackStartup sets the readiness conditions as the components come up.
 func (a *Agent) trackStartup(ctx context.Context) error {
-	records, caches, listening := a.observer.Synced(), a.cluster.Synced(), a.planner.Ready()
+	records := a.observer.Synced()
+	caches := a.cluster.Synced()
+	listening := a.planner.Ready()
 	if !a.cfg.CNI.Enabled {
 		caches, listening = nil, nil // these conditions do not apply
 	}

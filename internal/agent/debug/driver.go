@@ -110,7 +110,8 @@ func fill[T any](s *Server, list *[]T, all []T, wanted func(*T) bool) (leftOut i
 		if !wanted(&v) {
 			continue
 		}
-		if budget -= size(v); budget < 0 {
+		budget -= size(v)
+		if budget < 0 {
 			leftOut++
 			continue
 		}

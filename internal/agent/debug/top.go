@@ -141,8 +141,15 @@ func (s *Server) top(_ *http.Request, head Head) any {
 		t.LeftOut += len(t.Progress) - MaxProgress
 		t.Progress = t.Progress[:MaxProgress]
 	}
-	t.Records, t.Attachments, t.Orphans, t.Plugs = list(t.Records), list(t.Attachments), list(t.Orphans), list(t.Plugs)
-	t.Progress, t.Calls, t.CleanupRetries, t.Devices, t.Faults = list(t.Progress), list(t.Calls), list(t.CleanupRetries), list(t.Devices), list(t.Faults)
+	t.Records = list(t.Records)
+	t.Attachments = list(t.Attachments)
+	t.Orphans = list(t.Orphans)
+	t.Plugs = list(t.Plugs)
+	t.Progress = list(t.Progress)
+	t.Calls = list(t.Calls)
+	t.CleanupRetries = list(t.CleanupRetries)
+	t.Devices = list(t.Devices)
+	t.Faults = list(t.Faults)
 	return a
 }
 

@@ -69,7 +69,9 @@ func network(n *informers.NAD) debug.Network {
 	default:
 		s = validate.Summarize(plan.NADRef{Namespace: n.Namespace, Name: n.Name}, plan.NewNAD(n.Config, n.Annotations))
 	}
-	d.Types, d.IPAM, d.Problem = s.Types, s.IPAM, s.Problem
+	d.Types = s.Types
+	d.IPAM = s.IPAM
+	d.Problem = s.Problem
 	return d
 }
 

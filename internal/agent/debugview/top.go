@@ -15,7 +15,8 @@ import (
 // Top returns the node's recent activity.
 func (v *View) Top() debug.Top {
 	t := debug.Top{
-		Slots: v.slotUsage(), Records: counts(v.Records.Counts().ByState()), Orphans: counts(v.Applier.CleanupCounts()), Plugs: counts(v.Applier.HotPlugCounts()),
+		Slots: v.slotUsage(), Records: counts(v.Records.Counts().ByState()),
+		Orphans: counts(v.Applier.CleanupCounts()), Plugs: counts(v.Applier.HotPlugCounts()),
 		Calls: v.Recent.Calls(), Faults: v.Recent.Failures(),
 	}
 	t.Attachments, t.Progress = attachmentProgress(v.Records.Sandboxes())

@@ -33,8 +33,10 @@ func (m *Metrics) Driver(devices func() []debug.DeviceCount) *Driver {
 		}
 	}, "manager", "pool", "state")
 	return &Driver{
-		calls:         r.Histogram("weft_driver_call_duration_seconds", "Duration of network driver operations on a claim or sandbox.", buckets, "call", "outcome"),
-		publish:       r.Histogram("weft_driver_publish_duration_seconds", "Time to compute the ResourceSlices and publish them if they changed.", buckets, "outcome"),
+		calls: r.Histogram("weft_driver_call_duration_seconds", "Duration of network driver operations on a claim or sandbox.",
+			buckets, "call", "outcome"),
+		publish: r.Histogram("weft_driver_publish_duration_seconds",
+			"Time to compute the ResourceSlices and publish them if they changed.", buckets, "outcome"),
 		offered:       r.Gauge("weft_driver_offered_devices", "Devices in the node's ResourceSlices.", "pool"),
 		scans:         r.Histogram("weft_driver_scan_duration_seconds", "Duration of a device manager's full scan.", buckets, "manager"),
 		registered:    r.Gauge("weft_driver_registered", "1 if the driver is registered with the kubelet.").WithLabelValues(),

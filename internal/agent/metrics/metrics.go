@@ -47,15 +47,18 @@ func New(version string) *Metrics {
 	calls := []float64{.005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60, 90}
 	r := prom.New("weft_build_info", version)
 	return &Metrics{
-		registry:  r,
-		plugins:   map[string]bool{},
-		durations: r.Histogram("weft_cni_duration_seconds", "Duration of delegate plugin calls, or of whole weft-cni calls if the plugin label is empty.", calls, "verb", "plugin"),
-		failures:  r.Counter("weft_cni_failures_total", "Failed delegate plugin calls, or failed weft-cni calls if the plugin label is empty.", "verb", "plugin"),
-		attaches:  r.Counter("weft_attach_failures_total", "Planned ADDs that weft-cni reported to the agent as failed.").WithLabelValues(),
-		slotWait:  r.Histogram("weft_lane_wait_seconds", "Time that a weft-cni call waited for concurrency slots (delegateLimit).", calls).WithLabelValues(),
-		requests:  r.Counter("weft_planner_requests_total", "Requests from weft-cni to the agent, by CNI error code (0 is success).", "verb", "code"),
-		planning:  r.Histogram("weft_planner_duration_seconds", "Time to answer a request from weft-cni.", quickBuckets, "verb"),
-		devices:   r.Histogram("weft_device_lookup_duration_seconds", "Time to look up the devices that the kubelet allocated to a pod.", quickBuckets, "method", "outcome"),
+		registry: r,
+		plugins:  map[string]bool{},
+		durations: r.Histogram("weft_cni_duration_seconds", "Duration of delegate plugin calls, or of whole weft-cni calls if the plugin label is empty.",
+			calls, "verb", "plugin"),
+		failures: r.Counter("weft_cni_failures_total", "Failed delegate plugin calls, or failed weft-cni calls if the plugin label is empty.",
+			"verb", "plugin"),
+		attaches: r.Counter("weft_attach_failures_total", "Planned ADDs that weft-cni reported to the agent as failed.").WithLabelValues(),
+		slotWait: r.Histogram("weft_lane_wait_seconds", "Time that a weft-cni call waited for concurrency slots (delegateLimit).", calls).WithLabelValues(),
+		requests: r.Counter("weft_planner_requests_total", "Requests from weft-cni to the agent, by CNI error code (0 is success).", "verb", "code"),
+		planning: r.Histogram("weft_planner_duration_seconds", "Time to answer a request from weft-cni.", quickBuckets, "verb"),
+		devices: r.Histogram("weft_device_lookup_duration_seconds",
+			"Time to look up the devices that the kubelet allocated to a pod.", quickBuckets, "method", "outcome"),
 	}
 }
 

@@ -16,7 +16,10 @@ type VMIs struct{ writes *prometheus.CounterVec }
 func (m *Metrics) VMIs(count func() (differing, unreadable, watched int)) *VMIs {
 	r := m.registry
 	r.Read("weft_vmi_differs", "VMs whose status.interfaces has been wrong for several minutes.", func(emit prom.Emit) { n, _, _ := count(); emit(float64(n)) })
-	r.Read("weft_vmi_unreadable", "Running VMs whose libvirt has been unreachable for over a minute.", func(emit prom.Emit) { _, n, _ := count(); emit(float64(n)) })
+	r.Read("weft_vmi_unreadable", "Running VMs whose libvirt has been unreachable for over a minute.", func(emit prom.Emit) {
+		_, n, _ := count()
+		emit(float64(n))
+	})
 	r.Read("weft_vmi_machines", "VMs that the agent watches on this node.", func(emit prom.Emit) { _, _, n := count(); emit(float64(n)) })
 	return &VMIs{r.Counter("weft_vmi_status_writes_total", "Attempts to write a VMINetworkReport or a VMI's status.interfaces.", "outcome")}
 }

@@ -265,7 +265,8 @@ func (d *Driver) onNRIConnection(connected bool) {
 	d.metrics.Runtime(connected)
 	var err error
 	if !connected && !d.cfg.CNI.Enabled {
-		err = fmt.Errorf("not connected, so pods would start without their devices; enable NRI in the container runtime, with socket %s", d.cfg.NetworkDriver.NRISocket)
+		err = fmt.Errorf("not connected, so pods would start without their devices; enable NRI in the container runtime, with socket %s",
+			d.cfg.NetworkDriver.NRISocket)
 	}
 	d.running().driver.Report("the runtime's NRI", err)
 }
@@ -334,7 +335,8 @@ func (d *Driver) Registered(s kubelet.Status) {
 	case s.Registered:
 		d.ready.Set(status.NetworkDriver, true, "")
 	case s.Degraded:
-		d.ready.Set(status.NetworkDriver, false, fmt.Sprintf("cannot register the driver with the kubelet after %d attempts; check networkDriver.kubeletDir: %v", s.Attempts, s.Err))
+		d.ready.Set(status.NetworkDriver, false,
+			fmt.Sprintf("cannot register the driver with the kubelet after %d attempts; check networkDriver.kubeletDir: %v", s.Attempts, s.Err))
 	}
 }
 

@@ -125,11 +125,13 @@ func (t *teardown) reconcile(ctx context.Context, podUID string, h detacher) (fi
 		if end == nil {
 			continue // queued for the next pass
 		}
-		if present[s.Key] = true; !s.Undoing {
+		present[s.Key] = true
+		if !s.Undoing {
 			end.detached = false
 			continue
 		}
-		first = cmp.Or(first, t.detach(ctx, s.Key, end, h))
+		err := t.detach(ctx, s.Key, end, h)
+		first = cmp.Or(first, err)
 	}
 	for key, end := range seen {
 		if present[key] {

@@ -110,12 +110,15 @@ func (c *calls) sum(name string, now time.Time) debug.Calls {
 			out.Failed++
 		}
 	}
-	if out.Count = len(took); out.Count == 0 {
+	out.Count = len(took)
+	if out.Count == 0 {
 		return out
 	}
 	slices.Sort(took)
 	rank := func(percent int) float64 { return took[(len(took)*percent+99)/100-1].Seconds() }
-	out.P50, out.P99, out.Max = rank(50), rank(99), rank(100)
+	out.P50 = rank(50)
+	out.P99 = rank(99)
+	out.Max = rank(100)
 	return out
 }
 

@@ -192,7 +192,9 @@ func (a *Applier) loop(ctx context.Context, wake <-chan struct{}, reconcile func
 // cleanUpOrphans tries each orphan candidate that is not backing off.
 func (a *Applier) cleanUpOrphans(ctx context.Context) {
 	var seen []observation
-	present, hosts, latest := map[recordID]bool{}, map[recordID]string{}, ""
+	present := map[recordID]bool{}
+	hosts := map[recordID]string{}
+	latest := ""
 	for _, s := range a.opts.Records.Sandboxes() {
 		if !s.Dead && s.Body.Host != "" {
 			hosts[recordID{s.Key, s.Begun}], latest = s.Body.Host, s.Body.Host

@@ -65,7 +65,8 @@ func (p Plugin) Do(ctx context.Context, host string, o apply.Request) (apply.Res
 		return answer, fmt.Errorf("decode the response of %s: %w", p.Binary, err)
 	}
 	if answer.Version != apply.Version {
-		return answer, fmt.Errorf("%s uses protocol version %d but the agent uses %d; restart the agent pod to reinstall the plugin", p.Binary, answer.Version, apply.Version)
+		return answer, fmt.Errorf("%s uses protocol version %d but the agent uses %d; restart the agent pod to reinstall the plugin",
+			p.Binary, answer.Version, apply.Version)
 	}
 	return answer, nil
 }

@@ -69,7 +69,8 @@ func (a *Applier) RunRepair(ctx context.Context) error {
 				state = &repairState{needed: l.Needed}
 				states[l.ID()] = state
 			}
-			if interval = minRepairBackoff; time.Now().Before(state.until) || !hasRoom(running, l.Attachment.Network) {
+			interval = minRepairBackoff
+			if time.Now().Before(state.until) || !hasRoom(running, l.Attachment.Network) {
 				continue
 			}
 			running[l.Sandbox.Key] = l.Attachment.Network
@@ -113,7 +114,8 @@ func (a *Applier) repair(ctx context.Context, l linkwatch.Loss, state *repairSta
 	}
 	if reason != "" && reason != state.reason {
 		a.log.Warn("cannot restore a lost interface; retrying", "pod", s.PodNamespace+"/"+s.PodName, "reason", reason)
-		a.opts.Emit(s.Pod(), l.Event(planner.ReasonFailed, "cannot restore the lost interface: "+reason, answer.Detail.Or(cause.Detail{Cause: cause.InterfaceLost})))
+		detail := answer.Detail.Or(cause.Detail{Cause: cause.InterfaceLost})
+		a.opts.Emit(s.Pod(), l.Event(planner.ReasonFailed, "cannot restore the lost interface: "+reason, detail))
 	}
 	state.reason = reason
 }

@@ -124,7 +124,9 @@ func (p *Publisher) supportedVersions(ctx context.Context, kind string) []string
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), probeTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, path)
-	cmd.Env, cmd.Stdin, cmd.WaitDelay = []string{"CNI_COMMAND=VERSION"}, strings.NewReader(`{"cniVersion":"`+Version+`"}`), time.Second
+	cmd.Env = []string{"CNI_COMMAND=VERSION"}
+	cmd.Stdin = strings.NewReader(`{"cniVersion":"` + Version + `"}`)
+	cmd.WaitDelay = time.Second
 	var result struct {
 		SupportedVersions []string `json:"supportedVersions"`
 	}
@@ -133,7 +135,8 @@ func (p *Publisher) supportedVersions(ctx context.Context, kind string) []string
 		err = json.Unmarshal(out, &result)
 	}
 	if err != nil {
-		p.log.Warn("cannot query the CNI versions of an appended plugin; Weft's conflist uses the primary network's cniVersion, at most 1.0.0", "plugin", kind, "error", err)
+		p.log.Warn("cannot query the CNI versions of an appended plugin; Weft's conflist uses the primary network's cniVersion, at most 1.0.0",
+			"plugin", kind, "error", err)
 	}
 	current.versions = result.SupportedVersions
 	p.probes[kind] = current

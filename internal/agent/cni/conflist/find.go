@@ -55,7 +55,9 @@ func Find(files []File, current string) Choice {
 		case errors.Is(err, errOwn):
 			c.Own = append(c.Own, f.Path)
 		case err == nil || errors.Is(err, ErrNested):
-			c.Path, c.Primary, c.Fault = f.Path, primary, err
+			c.Path = f.Path
+			c.Primary = primary
+			c.Fault = err
 			return c
 		case f.Path == current:
 			c.Path, c.Fault = f.Path, fmt.Errorf("%w: %w", ErrBroken, err)

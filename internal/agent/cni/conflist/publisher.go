@@ -166,7 +166,8 @@ func (p *Publisher) reconcile(ctx context.Context, now time.Time) time.Duration 
 	}
 	st.Err = err
 	if err == nil && s.earlier != "" {
-		st.Err = fmt.Errorf("the runtime ignores Weft because %s in %s sorts before %s; remove that file or change cni.confName", s.earlier, p.opts.ConfDir, p.opts.ConfName)
+		st.Err = fmt.Errorf("the runtime ignores Weft because %s in %s sorts before %s; remove that file or change cni.confName",
+			s.earlier, p.opts.ConfDir, p.opts.ConfName)
 	}
 	p.logChange(now, "primary", "cannot use the primary configuration; keeping the last valid one, if any", st.PrimaryErr)
 	p.logChange(now, "publish", "Weft's configuration is not in effect", st.Err)
@@ -273,7 +274,8 @@ func (p *Publisher) desired(ctx context.Context, s snapshot) ([]byte, error) {
 
 // publish writes the conflist if it is missing or out of date.
 func (p *Publisher) publish(ctx context.Context, s snapshot, now time.Time, st *Status) (wait time.Duration, err error) {
-	if st.Published = s.mode.IsRegular() && sameOwnPart(s.own, p.last); st.Published {
+	st.Published = s.mode.IsRegular() && sameOwnPart(s.own, p.last)
+	if st.Published {
 		p.last = s.own
 	}
 	want, err := p.desired(ctx, s)

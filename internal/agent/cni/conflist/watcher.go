@@ -78,7 +78,8 @@ func (w *dirWatcher) watch(dirs ...string) {
 		}
 		_ = w.watcher.Remove(dir) // the watch on the old directory, if any
 		if err := w.watcher.Add(dir); err != nil {
-			w.log.Warn("cannot watch a CNI configuration directory with inotify; polling instead, which delays repairs (check fs.inotify.max_user_watches)", "directory", dir, "error", err)
+			w.log.Warn("cannot watch a CNI configuration directory with inotify; polling instead, which delays repairs (check fs.inotify.max_user_watches)",
+				"directory", dir, "error", err)
 			continue
 		}
 		w.watched[dir] = info

@@ -105,16 +105,21 @@ func (o Options) attached() ([]Attached, error) {
 			continue
 		case err != nil:
 			l.Err = err
-		case len(st.Intents) == 0 && st.Empty && removeIfEmpty(store, key):
-			continue
 		case len(st.Intents) == 0:
+			if st.Empty {
+				if gone := removeIfEmpty(store, key); gone {
+					continue
+				}
+			}
 			l.Err = errors.New("a CNI call for this sandbox is in progress")
 		default:
 			s, err := record.Decode(st, boot)
 			if err != nil {
 				l.Err = err
 			} else {
-				l.Sandbox, l.record, l.begun = s.Body.Sandbox, s, st.Intents[0].Time
+				l.Sandbox = s.Body.Sandbox
+				l.record = s
+				l.begun = st.Intents[0].Time
 			}
 		}
 		all = append(all, l)
@@ -129,7 +134,8 @@ func removeIfEmpty(store *journal.Store, key journal.Key) bool {
 		return errors.Is(err, fs.ErrNotExist)
 	}
 	empty := len(rec.State().Intents) == 0
-	return rec.Close() == nil && empty
+	err = rec.Close()
+	return err == nil && empty
 }
 
 // devices lists the claims whose devices are prepared.

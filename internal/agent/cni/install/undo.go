@@ -44,7 +44,11 @@ func (u *uninstall) lockState(ctx context.Context) (unlock func()) {
 		// After this time, the holder can only be a daemon that a plugin started.
 		ctx, cancel := context.WithTimeout(ctx, delTimeout)
 		defer cancel()
-		for backoff := (wake.Backoff{Min: time.Millisecond, Max: time.Second}); busy() && backoff.Wait(ctx); {
+		backoff := wake.Backoff{Min: time.Millisecond, Max: time.Second}
+		for busy() {
+			if !backoff.Wait(ctx) {
+				break
+			}
 		}
 	}
 	u.lock = dir

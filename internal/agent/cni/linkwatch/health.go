@@ -58,9 +58,11 @@ func (w *Watcher) checkHealth(i Interface, f fault, link string, next *State) {
 		return
 	case time.Since(h.emitted) >= repeatFault:
 		h.reported, h.emitted = f, time.Now()
-		w.opts.Emit(i.Sandbox.Pod(), i.Event(planner.ReasonLinkDown, f.text+noticed(h.since)+"; "+f.remedy, cause.Detail{Cause: cause.HostLinkDown, Remedy: f.remedy}))
+		detail := cause.Detail{Cause: cause.HostLinkDown, Remedy: f.remedy}
+		w.opts.Emit(i.Sandbox.Pod(), i.Event(planner.ReasonLinkDown, f.text+noticed(h.since)+"; "+f.remedy, detail))
 	}
-	if next.health[key] = h; h.reported != (fault{}) {
+	next.health[key] = h
+	if h.reported != (fault{}) {
 		next.Down[i.Attachment.Network] = h.reported.String()
 	}
 }

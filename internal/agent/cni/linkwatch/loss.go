@@ -132,12 +132,14 @@ func (w *Watcher) reportLoss(l *watchedLink, next *State) {
 	default:
 		remedy, l.loss.Repairable = "Weft attaches the network again.", true
 	}
-	if next.lost++; l.emitted.IsZero() {
+	next.lost++
+	if l.emitted.IsZero() {
 		next.total++
 	}
 	if time.Since(l.emitted) >= repeatLoss {
 		l.emitted = time.Now()
-		w.emit(l.loss.Interface, l.loss.Event(planner.ReasonLost, l.loss.String()+noticed(l.since)+". "+remedy, cause.Detail{Cause: cause.InterfaceLost, Remedy: remedy}))
+		detail := cause.Detail{Cause: cause.InterfaceLost, Remedy: remedy}
+		w.emit(l.loss.Interface, l.loss.Event(planner.ReasonLost, l.loss.String()+noticed(l.since)+". "+remedy, detail))
 	}
 }
 

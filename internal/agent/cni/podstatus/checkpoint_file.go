@@ -59,7 +59,8 @@ func (f *checkpointFile) load() []PodEntries {
 	}
 	if err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
-			f.log.Warn("cannot read the network-status checkpoint; pods whose sandbox was deleted while the agent was down may keep stale entries", "error", err)
+			f.log.Warn("cannot read the network-status checkpoint; pods whose sandbox was deleted while the agent was down may keep stale entries",
+				"error", err)
 		}
 		return nil
 	}

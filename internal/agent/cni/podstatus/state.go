@@ -299,7 +299,8 @@ func (r *Reconciler) recordWrite(uid, cached, old, value, desired string) {
 	if old != value {
 		st.rewrites = st.rewrites.add(desired, time.Now())
 	}
-	if st.pending = nil; cached != value {
+	st.pending = nil
+	if cached != value {
 		st.pending = &pendingWrite{value: value, before: []string{cached, old}, at: time.Now()}
 	}
 }

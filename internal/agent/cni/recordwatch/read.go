@@ -146,7 +146,8 @@ func (l *loop) remove(key journal.Key) {
 // lap emits the timings of new phases, except during the first scan.
 func (l *loop) lap(e *entry, fresh []journal.Phase) {
 	for _, p := range fresh {
-		if all := e.watch.lap(e.view, p); l.loaded {
+		all := e.watch.lap(e.view, p)
+		if l.loaded {
 			l.emitTimings(all)
 		}
 	}

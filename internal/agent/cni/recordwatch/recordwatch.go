@@ -244,7 +244,8 @@ func (o *Observer) publish(key journal.Key, now fileView) {
 
 func (o *Observer) unlist(s *Sandbox) {
 	list := slices.DeleteFunc(slices.Clone(o.pods[s.PodUID]), func(x *Sandbox) bool { return x == s })
-	if o.pods[s.PodUID] = list; len(list) == 0 {
+	o.pods[s.PodUID] = list
+	if len(list) == 0 {
 		delete(o.pods, s.PodUID)
 	}
 }

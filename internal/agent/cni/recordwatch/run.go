@@ -82,7 +82,10 @@ func (o *Observer) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case e, ok := <-l.events():
-			if ok && l.event(e) {
+			if !ok {
+				continue
+			}
+			if rescan := l.event(e); rescan {
 				scan.Reset(l.scan())
 			}
 		case <-l.missed:
