@@ -141,7 +141,8 @@ func checkInfo(b []byte) (field, text string) {
 		if err != nil {
 			return field, err.Error()
 		}
-		if value[field] = s; s == "" {
+		value[field] = s
+		if s == "" {
 			return field, "is empty"
 		}
 	}

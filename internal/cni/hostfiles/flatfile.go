@@ -26,7 +26,9 @@ func (r *reader) flatFile(paths ...string) {
 		case err != nil:
 			r.warn("file "+path, "", "%v", regular.Cause(err))
 		default:
-			r.file.Found, r.file.Path, r.file.Data = true, path, data
+			r.file.Found = true
+			r.file.Path = path
+			r.file.Data = data
 		}
 		return
 	}

@@ -195,7 +195,10 @@ func (r *reader) use(root *os.Root, path string, data []byte, network netconf.Ne
 			chain = append(chain, c.data)
 		}
 	}
-	r.file.Found, r.file.Path, r.file.Data, r.file.Chained = true, path, data, chain
+	r.file.Found = true
+	r.file.Path = path
+	r.file.Data = data
+	r.file.Chained = chain
 	return true
 }
 
@@ -229,7 +232,8 @@ func (r *reader) chained(root *os.Root, dir string) []chainedFile {
 	for _, base := range r.list(root, dir, ".conf") {
 		path := filepath.Join(root.Name(), dir, base)
 		data, err := regular.ReadIn(root, filepath.Join(dir, base), plan.MaxConfBytes)
-		if size += len(data); err == nil && size > plan.MaxConfBytes {
+		size += len(data)
+		if err == nil && size > plan.MaxConfBytes {
 			data, err = nil, fmt.Errorf("%w: the .conf files in its directory may have %d bytes in total", regular.ErrTooLarge, plan.MaxConfBytes)
 		}
 		if err == nil {

@@ -67,10 +67,13 @@ func Parse(annotation string) (choice Choice, err error) {
 		if a.Text == "" {
 			continue
 		}
-		if strings.ContainsAny(a.Text, "/:") { // no link name has these
+		switch {
+		case strings.ContainsAny(a.Text, "/:"): // no link name has these
 			a.Subnet, err = netip.ParsePrefix(a.Text)
-		} else if _, err = path.Match(a.Text, ""); strings.ContainsAny(a.Text, " \t\n") {
+		case strings.ContainsAny(a.Text, " \t\n"):
 			err = path.ErrBadPattern
+		default:
+			_, err = path.Match(a.Text, "")
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%.64q is not a link name, a pattern such as enp*s0f1 or a subnet such as 192.0.2.0/24; separate them with commas", a.Text)
@@ -105,7 +108,8 @@ func (c Choice) Resolve(links []Link) (string, error) {
 			return "", fmt.Errorf("%.64q matches several links of the node: %s; put a more specific entry before it", a.Text, describe(found))
 		}
 	}
-	return "", cause.MasterMissing.Mark(fmt.Errorf("matches no link of the node, which has %s; add one of them to the annotation, or run the pod on another node", describe(links)))
+	return "", cause.MasterMissing.Mark(fmt.Errorf("matches no link of the node, which has %s; "+
+		"add one of them to the annotation, or run the pod on another node", describe(links)))
 }
 
 // describe lists the first links with an address of each.

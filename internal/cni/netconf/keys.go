@@ -84,28 +84,58 @@ func cniFields() []field {
 
 func multusFields() []field {
 	return []field{
-		{Key{"confDir", defaultConfDir, "directory with the configurations of NetworkAttachmentDefinitions that have no spec.config"}, path(func(c *Conf) *string { return &c.ConfDir })},
+		{
+			Key{"confDir", defaultConfDir, "directory with the configurations of NetworkAttachmentDefinitions that have no spec.config"},
+			path(func(c *Conf) *string { return &c.ConfDir }),
+		},
 		{Key{"binDir", defaultBinDir, "directory searched for plugins before CNI_PATH"}, path(func(c *Conf) *string { return &c.BinDir })},
-		{Key{"cniDir", DefaultCNIDir, "Multus' cache directory; DEL and GC clean up the attachments recorded there"}, path(func(c *Conf) *string { return &c.CNIDir })},
+		{
+			Key{"cniDir", DefaultCNIDir, "Multus' cache directory; DEL and GC clean up the attachments recorded there"},
+			path(func(c *Conf) *string { return &c.CNIDir }),
+		},
 		{Key{"kubeconfig", "", "kubeconfig file, for installations without the agent"}, path(func(c *Conf) *string { return &c.Kubeconfig })},
 		{
-			Key{"clusterNetwork", "", "the primary network: an absolute path to a file or directory, or a name that is looked up as a NetworkAttachmentDefinition in multusNamespace and then in confDir"},
+			Key{
+				"clusterNetwork", "",
+				"the primary network: an absolute path to a file or directory, " +
+					"or a name that is looked up as a NetworkAttachmentDefinition in multusNamespace and then in confDir",
+			},
 			text(func(c *Conf) *string { return &c.ClusterNetwork }),
 		},
 		{Key{"delegates", "", "inline network configurations, of which the first is the primary network; ignored when clusterNetwork is set"}, nil},
 		{
-			Key{"defaultNetworks", "", "networks added to every pod outside systemNamespaces, each a path or name as in clusterNetwork; installations without weft-agent ignore it unless clusterNetwork is set"},
+			Key{
+				"defaultNetworks", "",
+				"networks added to every pod outside systemNamespaces, each a path or name as in clusterNetwork; " +
+					"installations without weft-agent ignore it unless clusterNetwork is set",
+			},
 			texts(func(c *Conf) *[]string { return &c.DefaultNetworks }),
 		},
-		{Key{"namespaceIsolation", "false", "restrict pods to networks in their own namespace and in globalNamespaces"}, flag(func(c *Conf) *bool { return &c.NamespaceIsolation })},
+		{
+			Key{"namespaceIsolation", "false", "restrict pods to networks in their own namespace and in globalNamespaces"},
+			flag(func(c *Conf) *bool { return &c.NamespaceIsolation }),
+		},
 		{Key{"globalNamespaces", "default", "comma-separated namespaces exempt from namespaceIsolation; a value replaces the default"}, setGlobalNamespaces},
-		{Key{"systemNamespaces", "[\"kube-system\"]", "namespaces whose pods get no defaultNetworks"}, texts(func(c *Conf) *[]string { return &c.SystemNamespaces })},
+		{
+			Key{"systemNamespaces", "[\"kube-system\"]", "namespaces whose pods get no defaultNetworks"},
+			texts(func(c *Conf) *[]string { return &c.SystemNamespaces }),
+		},
 		{
 			Key{"multusNamespace", defaultMultusNamespace, "namespace for clusterNetwork, defaultNetworks and default-network annotations without a namespace"},
 			text(func(c *Conf) *string { return &c.MultusNamespace }),
 		},
-		{Key{"readinessindicatorfile", "", "ADD waits and STATUS fails until this file exists"}, path(func(c *Conf) *string { return &c.ReadinessIndicatorFile })},
-		{Key{"retryDeleteOnError", "false", "return an error from every DEL until all attachments are deleted. By default the third failed DEL reports success, and Weft retries in the background for a limited time"}, flag(func(c *Conf) *bool { return &c.RetryDeleteOnError })},
+		{
+			Key{"readinessindicatorfile", "", "ADD waits and STATUS fails until this file exists"},
+			path(func(c *Conf) *string { return &c.ReadinessIndicatorFile }),
+		},
+		{
+			Key{
+				"retryDeleteOnError", "false",
+				"return an error from every DEL until all attachments are deleted. " +
+					"By default the third failed DEL reports success, and Weft retries in the background for a limited time",
+			},
+			flag(func(c *Conf) *bool { return &c.RetryDeleteOnError }),
+		},
 		{
 			Key{"auxiliaryCNIChainName", "", "directory next to the primary network's file; its plugins run as an extra chain after all networks"},
 			name(func(c *Conf) *string { return &c.AuxiliaryCNIChainName }),
@@ -113,25 +143,77 @@ func multusFields() []field {
 		{Key{"logFile", "", "log file"}, path(func(c *Conf) *string { return &c.Log.File })},
 		{Key{"logLevel", defaultLogLevel, "panic, error, verbose or debug"}, setLogLevel},
 		{Key{"logToStderr", "true", "also log to stderr"}, flag(func(c *Conf) *bool { return &c.Log.ToStderr })},
-		{Key{"logOptions", `{"maxSize":100,"maxBackups":5}`, "rotate logFile at maxSize MiB and keep maxBackups old files; Multus' maxAge and compress are accepted but have no effect"}, setLogOptions},
+		{
+			Key{
+				"logOptions", `{"maxSize":100,"maxBackups":5}`,
+				"rotate logFile at maxSize MiB and keep maxBackups old files; Multus' maxAge and compress are accepted but have no effect",
+			},
+			setLogOptions,
+		},
 	}
 }
 
 func weftFields() []field {
 	return []field{
 		{Key{"agentSocket", DefaultAgentSocket, "the agent's socket; when set explicitly, pods with secondary networks require the agent"}, setAgentSocket},
-		{Key{"manifests", "", "directory of Pod and NetworkAttachmentDefinition manifests, used instead of an API server"}, path(func(c *Conf) *string { return &c.Manifests })},
+		{
+			Key{"manifests", "", "directory of Pod and NetworkAttachmentDefinition manifests, used instead of an API server"},
+			path(func(c *Conf) *string { return &c.Manifests }),
+		},
 		{Key{"stateDir", DefaultStateDir, "directory for the journal and lock files"}, path(func(c *Conf) *string { return &c.StateDir })},
 		{Key{"timeout", "90s", "ADD timeout, as a Go duration"}, setTimeout},
-		{Key{"delegateLimit", "(soft limit: 64, or 2 × CPUs if more)", "CNI calls that may run plugins at once on the node. By default a call proceeds anyway after waiting 1 s; an explicit value is a hard limit. A quarter of the slots, at least one, is reserved for DEL"}, setDelegateLimit},
-		{Key{"concurrentPlugins", "", "plugin types that may run at the same time for one pod's secondary networks, which the CNI specification does not allow"}, setConcurrentPlugins},
-		{Key{"announceAddresses", "true", "send gratuitous ARP and IPv6 neighbour advertisements for the addresses of secondary interfaces. In the agent's configuration, it also applies to claimed devices"}, flag(func(c *Conf) *bool { return &c.AnnounceAddresses })},
-		{Key{"keepPrimaryRoutes", "true", "add routes and rules to a pod whose secondary networks would take over the traffic of probes, Services or other pods"}, flag(func(c *Conf) *bool { return &c.KeepPrimaryRoutes })},
-		{Key{"clusterRoutes", "", "CIDRs and addresses that keepPrimaryRoutes keeps on the primary network, such as the pod CIDR and a node-local DNS address. The agent adds the cluster's ServiceCIDRs"}, setClusterRoutes},
-		{Key{"strict", "false", "fail instead of warning: requests that violate the NPWG specification and a resourceName without devices; also run CHECK for every network, and fail it for an unknown sandbox"}, flag(func(c *Conf) *bool { return &c.Strict })},
+		{
+			Key{
+				"delegateLimit", "(soft limit: 64, or 2 × CPUs if more)",
+				"CNI calls that may run plugins at once on the node. By default a call proceeds anyway after waiting 1 s; " +
+					"an explicit value is a hard limit. A quarter of the slots, at least one, is reserved for DEL",
+			},
+			setDelegateLimit,
+		},
+		{
+			Key{
+				"concurrentPlugins", "",
+				"plugin types that may run at the same time for one pod's secondary networks, which the CNI specification does not allow",
+			},
+			setConcurrentPlugins,
+		},
+		{
+			Key{
+				"announceAddresses", "true",
+				"send gratuitous ARP and IPv6 neighbour advertisements for the addresses of secondary interfaces. " +
+					"In the agent's configuration, it also applies to claimed devices",
+			},
+			flag(func(c *Conf) *bool { return &c.AnnounceAddresses }),
+		},
+		{
+			Key{
+				"keepPrimaryRoutes", "true",
+				"add routes and rules to a pod whose secondary networks would take over the traffic of probes, Services or other pods",
+			},
+			flag(func(c *Conf) *bool { return &c.KeepPrimaryRoutes }),
+		},
+		{
+			Key{
+				"clusterRoutes", "",
+				"CIDRs and addresses that keepPrimaryRoutes keeps on the primary network, such as the pod CIDR and a node-local DNS address. " +
+					"The agent adds the cluster's ServiceCIDRs",
+			},
+			setClusterRoutes,
+		},
+		{
+			Key{
+				"strict", "false",
+				"fail instead of warning: requests that violate the NPWG specification and a resourceName without devices; " +
+					"also run CHECK for every network, and fail it for an unknown sandbox",
+			},
+			flag(func(c *Conf) *bool { return &c.Strict }),
+		},
 		{Key{"forbiddenRequests", "", "what no pod may request: a list of ips, mac, cni-args, default-route and default-network"}, setForbiddenRequests},
 		{Key{"kubeletDir", defaultKubeletDir, "the kubelet's root directory"}, setKubeletDir},
-		{Key{"devicePluginDir", "(device-plugins in kubeletDir)", "directory with the kubelet's device checkpoint"}, path(func(c *Conf) *string { return &c.DevicePluginDir })},
+		{
+			Key{"devicePluginDir", "(device-plugins in kubeletDir)", "directory with the kubelet's device checkpoint"},
+			path(func(c *Conf) *string { return &c.DevicePluginDir }),
+		},
 		{Key{"deviceInfoDir", defaultDeviceInfoDir, "directory for device-info files"}, path(func(c *Conf) *string { return &c.DeviceInfoDir })},
 		{
 			Key{"primaryConf", "", "set by the agent: the file that delegates was copied from; STATUS fails with code 50 while it is missing or invalid"},
@@ -232,7 +314,8 @@ func Strings(raw json.RawMessage) ([]string, error) {
 	}
 	list := make([]string, len(elements))
 	for i, e := range elements {
-		if list[i], err = Decode[string](e, "a string"); IsNull(e) {
+		list[i], err = Decode[string](e, "a string")
+		if IsNull(e) {
 			err = typeError(e, "a string")
 		}
 		if err != nil {

@@ -80,7 +80,9 @@ func (p *parser) errorf(field, format string, args ...any) {
 	case len(p.errs) > MaxFaults:
 		return
 	case len(p.errs) == MaxFaults:
-		field, format, args = "", "too many errors; the rest are omitted", nil
+		field = ""
+		format = "too many errors; the rest are omitted"
+		args = nil
 	}
 	p.errs = append(p.errs, cnierr.New(cnierr.Config, p.object, field, format, args...))
 }

@@ -80,7 +80,8 @@ func (p *planner) isolate(annotation string, e *selection.Element) {
 		return
 	}
 	p.ruleErrorf(rule.ForbiddenNetwork, elementField(annotation, e.Index),
-		"namespaceIsolation forbids pods in namespace %s to use networks in %s; add that namespace to globalNamespaces (now %s) or use a network in the pod's namespace",
+		"namespaceIsolation forbids pods in namespace %s to use networks in %s; "+
+			"add that namespace to globalNamespaces (now %s) or use a network in the pod's namespace",
 		cnierr.Quote(own), cnierr.Quote(e.Namespace), cnierr.Quote(strings.Join(p.conf.GlobalNamespaces, ",")))
 	e.Broken = !p.in.Explain // skip the lookup, so the error does not reveal whether the NAD exists
 }

@@ -100,7 +100,8 @@ func (p *planner) pools() (pools map[string][]string, wanted map[string]int) {
 		if p.drafts[i].attached != nil || name == "" {
 			continue
 		}
-		if wanted[name]++; wanted[name] == 1 {
+		wanted[name]++
+		if wanted[name] == 1 {
 			pools[name] = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(p.in.Devices[name]))),
 				func(id string) bool { return held[id] })
 		}
@@ -122,12 +123,15 @@ func (p *planner) assignDevices() {
 		_, provided := p.in.Devices[s.resource]
 		switch pool := pools[s.resource]; {
 		case s.attached != nil:
-			s.DeviceID, s.ResourceName, s.allocated = s.attached.DeviceID, s.attached.ResourceName, s.attached.ResourceName != ""
+			s.DeviceID = s.attached.DeviceID
+			s.ResourceName = s.attached.ResourceName
+			s.allocated = s.attached.ResourceName != ""
 		case s.resource == "", p.in.Pod == nil: // STATUS and GC need no device
 			s.DeviceID = asked
 			p.explainRequestedDevice(s)
 		case !provided && asked != "": // otherwise the pod could take any of the host's devices
-			p.draftErrorf(s, ".deviceID", "is not allowed, because network %s takes its devices from %s and the pod has none; request one in the pod's resources or claims",
+			p.draftErrorf(s, ".deviceID",
+				"is not allowed, because network %s takes its devices from %s and the pod has none; request one in the pod's resources or claims",
 				s.Network, cnierr.Quote(s.resource))
 		case !provided && !needsDevice(&s.Conf):
 			p.attachWithoutDevice(s)
@@ -135,7 +139,9 @@ func (p *planner) assignDevices() {
 			p.ruleErrorf(rule.MissingDevice, s.from, "not enough devices of %s: the pod has %d for %d networks; %s",
 				cnierr.Quote(s.resource), len(pool), wanted[s.resource], p.deviceRemedy())
 		default:
-			s.DeviceID, s.ResourceName, s.allocated = pool[next[s.resource]], s.resource, true
+			s.DeviceID = pool[next[s.resource]]
+			s.ResourceName = s.resource
+			s.allocated = true
 			next[s.resource]++
 			p.explainAllocatedDevice(s, next[s.resource], len(pool))
 			if asked != "" && asked != s.DeviceID {

@@ -94,7 +94,9 @@ func (p *planner) explainNamespace(annotation string, e *selection.Element) {
 	from := elementField(annotation, e.Index)
 	d := Decision{Subject: SubjectNamespace, Value: e.Namespace, Object: p.object, Field: from, Reason: "defaults to the pod's namespace"}
 	if annotation == DefaultNetworkAnnotation {
-		d.Object, d.Field, d.Reason = p.confObject(), "multusNamespace", "defaults to multusNamespace"
+		d.Object = p.confObject()
+		d.Field = "multusNamespace"
+		d.Reason = "defaults to multusNamespace"
 	}
 	p.decide(from, d)
 }
@@ -168,14 +170,19 @@ func (p *planner) explainConf(r *resolved, name, object, prefix string) {
 		types[i] = plugin.Type
 	}
 	field := strings.TrimRight(prefix, " .")
-	d := Decision{Subject: SubjectConfiguration, Value: strings.Join(types, ", "), Object: object, Field: field, Reason: "read from " + strings.TrimSpace(object+" "+field)}
+	d := Decision{
+		Subject: SubjectConfiguration, Value: strings.Join(types, ", "), Object: object, Field: field,
+		Reason: "read from " + strings.TrimSpace(object+" "+field),
+	}
 	if r.nad.Name != "" && prefix == "" {
 		d.Reason += fmt.Sprintf(": spec.config of %s is empty, and this is the first configuration in confDir with that name", r.label)
 	}
 	r.why = append(r.why, decision{Decision: d})
 	d = Decision{Subject: SubjectName, Value: r.network.Name, Object: object, Field: prefix + "name", Reason: "set in the configuration"}
 	if d.Value == "" {
-		d.Value, d.Field, d.Reason = name, field, "defaults to the NetworkAttachmentDefinition's name"
+		d.Value = name
+		d.Field = field
+		d.Reason = "defaults to the NetworkAttachmentDefinition's name"
 		if r.nad.Name == "" {
 			d.Reason = "defaults to the name of Weft's configuration"
 		}
@@ -183,7 +190,9 @@ func (p *planner) explainConf(r *resolved, name, object, prefix string) {
 	r.why = append(r.why, decision{Decision: d})
 	d = Decision{Subject: SubjectVersion, Value: r.network.CNIVersion, Object: object, Field: prefix + "cniVersion", Reason: "set in the configuration"}
 	if d.Value == "" {
-		d.Value, d.Field, d.Reason = defaultVersion, field, "the default, which old and new plugins accept"
+		d.Value = defaultVersion
+		d.Field = field
+		d.Reason = "the default, which old and new plugins accept"
 	}
 	r.why = append(r.why, decision{Decision: d})
 }
@@ -329,7 +338,8 @@ func (p *planner) explainEdit(s *draft) {
 	}
 	if s.allocated {
 		p.decide(s.from, Decision{
-			Subject: SubjectDevice, Value: "deviceID, pciBusID", Object: "NetworkAttachmentDefinition " + s.Network, Field: "annotation " + ResourceNameAnnotation,
+			Subject: SubjectDevice, Value: "deviceID, pciBusID",
+			Object: "NetworkAttachmentDefinition " + s.Network, Field: "annotation " + ResourceNameAnnotation,
 			Reason: "set to the allocated device in every plugin's configuration",
 		})
 	}

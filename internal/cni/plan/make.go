@@ -129,7 +129,9 @@ func (p *planner) plan() *Plan {
 		plan.Attachments = append(plan.Attachments, s.Attachment)
 	}
 	if pod := p.in.Pod; pod != nil {
-		plan.PodNamespace, plan.PodName, plan.PodUID = pod.Namespace, pod.Name, pod.UID
+		plan.PodNamespace = pod.Namespace
+		plan.PodName = pod.Name
+		plan.PodUID = pod.UID
 		plan.Probe = pod.Annotations[ProbeAnnotation] == "true"
 		if plan.PodUID == "" {
 			plan.PodUID, _ = p.arg(argUID)

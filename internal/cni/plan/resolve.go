@@ -223,7 +223,9 @@ func (p *planner) nad(from string, at NADRef) *resolved {
 		p.noNAD(from, at)
 		return r
 	}
-	r.nad, r.resource, r.label = at, strings.TrimSpace(nad.ResourceName), at.Namespace+"/"+at.Name
+	r.nad = at
+	r.resource = strings.TrimSpace(nad.ResourceName)
+	r.label = at.Namespace + "/" + at.Name
 	p.decodeNAD(r, nad)
 	return r
 }
@@ -240,7 +242,8 @@ func (p *planner) decodeNAD(r *resolved, nad NAD) {
 	if strings.TrimSpace(nad.Config) != "" {
 		network, err := netconf.ParseNetwork([]byte(nad.Config), object)
 		r.network = network
-		if r.ok = p.addErrors("spec.config", err); r.ok {
+		r.ok = p.addErrors("spec.config", err)
+		if r.ok {
 			p.applyDefaults(r, r.nad.Name, object, "spec.config ")
 		}
 		return
@@ -257,7 +260,8 @@ func (p *planner) decodeNAD(r *resolved, nad NAD) {
 	object = "file " + file.Path
 	network, err := netconf.ParseNetwork(file.Data, object)
 	r.network = network
-	if r.ok = p.addErrors("", err); r.ok {
+	r.ok = p.addErrors("", err)
+	if r.ok {
 		p.applyDefaults(r, r.nad.Name, object, "")
 	}
 }

@@ -15,7 +15,8 @@ import (
 // annotation, and otherwise the configuration's.
 func (p *planner) ruleErrorf(id rule.ID, field, format string, args ...any) {
 	err := cnierr.New(cnierr.Config, p.confObject(), field, format, args...)
-	if err.Rule = id; strings.HasPrefix(field, "annotation ") {
+	err.Rule = id
+	if strings.HasPrefix(field, "annotation ") {
 		err.Object = p.object
 	}
 	p.errs = append(p.errs, err)

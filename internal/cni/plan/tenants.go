@@ -30,7 +30,8 @@ func (p *planner) checkTenant() {
 		for _, r := range restrictable(s.request, s.Default) {
 			switch {
 			case slices.Contains(forbidden, r.kind):
-				p.ruleErrorf(rule.ForbiddenNetwork, s.from+r.field, "network %s forbids %s in its annotation %s; remove the request", s.Network, r.kind, tenant.ForbiddenAnnotation)
+				p.ruleErrorf(rule.ForbiddenNetwork, s.from+r.field, "network %s forbids %s in its annotation %s; remove the request",
+					s.Network, r.kind, tenant.ForbiddenAnnotation)
 			case slices.Contains(p.conf.ForbiddenRequests, r.kind):
 				p.ruleErrorf(rule.ForbiddenNetwork, s.from+r.field, "the cluster's setting forbiddenRequests forbids %s; remove the request", r.kind)
 			}

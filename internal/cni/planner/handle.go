@@ -39,7 +39,9 @@ func timeout(req *protocol.Request) time.Duration {
 }
 
 // Handle dispatches one request. report is nil for a planner that cannot write pod status.
-func Handle(ctx context.Context, req protocol.Request, open Open, report func(context.Context, protocol.ReportRequest, Open) protocol.Response) protocol.Response {
+func Handle(
+	ctx context.Context, req protocol.Request, open Open, report func(context.Context, protocol.ReportRequest, Open) protocol.Response,
+) protocol.Response {
 	ctx, cancel := context.WithTimeout(ctx, timeout(&req))
 	defer cancel()
 	switch req.Verb {

@@ -221,8 +221,10 @@ func (re *request) emitError(e *protocol.Error) {
 		return
 	}
 	reason := ReasonInvalid
-	if e.Detail.Cause = cmp.Or(e.Detail.Cause, cause.InvalidNetworks); re.noNAD {
-		reason, e.Detail = ReasonNoNetwork, cause.Detail{Cause: cause.NetworkMissing}
+	e.Detail.Cause = cmp.Or(e.Detail.Cause, cause.InvalidNetworks)
+	if re.noNAD {
+		reason = ReasonNoNetwork
+		e.Detail = cause.Detail{Cause: cause.NetworkMissing}
 	}
 	r.Emit(re.ref(), ErrorEvent(reason, e))
 }

@@ -40,7 +40,8 @@ func (h *handler) shouldAbandon(s *record.Sandbox, a *record.Attachment, err err
 		return false
 	case needsLeases(a.Attachment) && !s.EarlierBoot(h.boot) && recordedNetns(s) != "":
 		return false // the agent would release an address that the interface may still have
-	case a.Rejected && s.Cleanups >= maxDeletes && allDelegates(err, rejects) && (allDelegates(err, blamesConfig) || needsLeases(a.Attachment) || h.rejectedBefore(s, a)):
+	case a.Rejected && s.Cleanups >= maxDeletes && allDelegates(err, rejects) &&
+		(allDelegates(err, blamesConfig) || needsLeases(a.Attachment) || h.rejectedBefore(s, a)):
 		return true
 	default:
 		return s.Cleanups+1 >= abandonAttempts && time.Since(s.FirstCleanup) >= abandonAfter
@@ -85,7 +86,8 @@ func (t *transaction) reportAbandoned(s *record.Sandbox, a *record.Attachment, c
 			addresses = append(addresses, ip.Address.String())
 		}
 	}
-	text := fmt.Sprintf("%s, sandbox %s, network %s, interface %s: abandoning cleanup after %d attempts; check for leaked links and addresses (recorded: %s): %v",
+	text := fmt.Sprintf("%s, sandbox %s, network %s, interface %s: abandoning cleanup after %d attempts; "+
+		"check for leaked links and addresses (recorded: %s): %v",
 		s.Body.Sandbox.Pod(), s.Key, a.Network, a.IfName, s.Cleanups+1, cmp.Or(strings.Join(addresses, ", "), "none"), cause)
 	t.log.warn(text)
 	t.abandoned = append(t.abandoned, text)

@@ -204,7 +204,10 @@ func (h *handler) writeIntent(rec *journal.Record, p *plan.Plan) error {
 // begin completes body with this call's sandbox, and passes it to write as a record's first intent.
 func (h *handler) begin(write func(journal.Intent) error, podUID string, body record.Body) error {
 	ns := netnsAt(h.req.sandbox.Netns)
-	body.Sandbox, body.NetnsID, body.NetnsUnique, body.CNIVersion = h.req.sandbox, ns.id, ns.unique, h.conf.CNIVersion
+	body.Sandbox = h.req.sandbox
+	body.NetnsID = ns.id
+	body.NetnsUnique = ns.unique
+	body.CNIVersion = h.conf.CNIVersion
 	body.Sandbox.Path = h.path()
 	raw, err := json.Marshal(body)
 	if err == nil {

@@ -150,7 +150,8 @@ func (h *handler) orphaned(s *record.Sandbox) (apply.Outcome, string) {
 }
 
 // notOnHost is the reason for doing nothing outside the runtime's namespaces.
-const notOnHost = "cannot confirm that the cleanup runs in the container runtime's mount and network namespaces; set the Helm value upkeep.enabled=true, or apply deploy/upkeep, to give the agent the privileges for that"
+const notOnHost = "cannot confirm that the cleanup runs in the container runtime's mount and network namespaces; " +
+	"set the Helm value upkeep.enabled=true, or apply deploy/upkeep, to give the agent the privileges for that"
 
 // runtimeRanIn reports whether the runtime has run weft-cni in these namespaces since boot.
 func (h *handler) runtimeRanIn(here string) bool {

@@ -80,7 +80,8 @@ func (h *handler) checkSandbox(ctx context.Context) (failed, unchecked error) {
 }
 
 func (h *handler) unknownContainer() error {
-	return cnierr.New(cnierr.UnknownContainer, "sandbox "+string(h.key()), "", "no completed ADD is recorded; the pod may have started before Weft was installed")
+	return cnierr.New(cnierr.UnknownContainer, "sandbox "+string(h.key()), "",
+		"no completed ADD is recorded; the pod may have started before Weft was installed")
 }
 
 // checkAttachment runs CHECK for attachment i and verifies the default routes that it requested.

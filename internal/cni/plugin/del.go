@@ -28,7 +28,8 @@ const maxDeletes = 3
 // tries the delegates named in the configuration, and succeeds.
 func (h *handler) cmdDel(ctx context.Context) ([]byte, error) {
 	if err := h.configure(); err != nil {
-		if h.conf = netconf.Salvage(h.req.stdin); h.conf == nil {
+		h.conf = netconf.Salvage(h.req.stdin)
+		if h.conf == nil {
 			return nil, err
 		}
 		h.log.configure(h.conf.Log)

@@ -238,7 +238,8 @@ func readRequest(p Process, command string) (request, error) {
 		*v.into = value
 	}
 	// The ID becomes part of a file name. DEL treats an overlong one as an unknown sandbox.
-	if sb := req.sandbox; command == "ADD" || command == "CHECK" {
+	if command == "ADD" || command == "CHECK" {
+		sb := req.sandbox
 		if most := journal.MaxKey - len(recordKey("", sb.IfName)); len(sb.ContainerID) > most {
 			return req, cnierr.New(cnierr.Environment, "CNI_CONTAINERID", "", "%s is too long; the limit with this CNI_IFNAME is %d bytes",
 				cnierr.Quote(sb.ContainerID), most)

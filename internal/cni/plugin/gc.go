@@ -83,7 +83,8 @@ func checkValid(list []netconf.ValidAttachment) error {
 			{"ifname", v.IfName, selection.InterfaceName},
 		} {
 			if err := f.validate(f.value); err != nil {
-				return cnierr.New(cnierr.Config, "configuration", fmt.Sprintf("cni.dev/valid-attachments[%d].%s", i, f.field), "%s %w", cnierr.Quote(f.value), err)
+				at := fmt.Sprintf("cni.dev/valid-attachments[%d].%s", i, f.field)
+				return cnierr.New(cnierr.Config, "configuration", at, "%s %w", cnierr.Quote(f.value), err)
 			}
 		}
 	}

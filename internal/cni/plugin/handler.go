@@ -292,7 +292,8 @@ func (h *handler) acquireSlot(ctx context.Context, urgent bool) (*os.File, error
 	case errors.Is(err, slots.ErrBusy) && h.conf.DelegateLimit == 0:
 		return os.Open(os.DevNull)
 	case errors.Is(err, slots.ErrBusy):
-		return nil, cnierr.New(cnierr.TryLater, "delegateLimit", "", "timed out waiting for other CNI plugin calls to finish; look for slow plugins, or raise or unset the limit")
+		return nil, cnierr.New(cnierr.TryLater, "delegateLimit", "",
+			"timed out waiting for other CNI plugin calls to finish; look for slow plugins, or raise or unset the limit")
 	case urgent:
 		// A full disk must not prevent pod deletion, so proceed without a slot.
 		h.log.warn("delegateLimit: " + err.Error())

@@ -59,7 +59,10 @@ func (h *handler) hotPlug(ctx context.Context, rec *journal.Record, s *record.Sa
 	if s, err = h.beginPlug(rec, s, d); err != nil {
 		return apply.Response{}, err
 	}
-	c := change{transaction: &transaction{handler: h, rec: rec, slot: slot, synced: true}, s: s, keep: p.KeepPrimary, answer: apply.Response{Outcome: apply.Done, Changed: d.Changed}}
+	c := change{
+		transaction: &transaction{handler: h, rec: rec, slot: slot, synced: true}, s: s, keep: p.KeepPrimary,
+		answer: apply.Response{Outcome: apply.Done, Changed: d.Changed},
+	}
 	c.detach(ctx, d)
 	c.attach(ctx, d)
 	c.startWaits()
@@ -95,7 +98,12 @@ func (h *handler) planPlug(ctx context.Context, s *record.Sandbox) (*plan.Plan, 
 // which keeps the record from growing.
 func (h *handler) beginPlug(rec *journal.Record, s *record.Sandbox, d *apply.Diff) (*record.Sandbox, error) {
 	body := s.Body
-	body.Plugged, body.Taken, body.Displaced, body.Half, body.Plan.Attachments, body.Plan.Warnings = true, nil, nil, nil, nil, nil
+	body.Plugged = true
+	body.Taken = nil
+	body.Displaced = nil
+	body.Half = nil
+	body.Plan.Attachments = nil
+	body.Plan.Warnings = nil
 	body.Leased, body.Links = map[int]*ipam.Result{}, map[int]*record.Link{}
 	for i, a := range d.All {
 		if a.Leased != nil {
@@ -126,7 +134,9 @@ func (h *handler) beginPlug(rec *journal.Record, s *record.Sandbox, d *apply.Dif
 		return nil, stateError(rec.Key(), err)
 	}
 	in := rec.State().Intents[0]
-	in.Body, in.Owner, in.Boot = raw, journal.Self(), h.boot
+	in.Body = raw
+	in.Owner = journal.Self()
+	in.Boot = h.boot
 	if err := rec.Begin(in); err != nil {
 		return nil, stateError(rec.Key(), err)
 	}
@@ -218,7 +228,8 @@ func (c *change) checkNameFree(ifName string) error {
 func (c *change) undo(ctx context.Context, left, i int) error {
 	a := &c.s.Attachments[i]
 	c.tryAppend(journal.Phase{Phase: journal.Undoing, Item: i})
-	if a.Done = false; len(a.Gateways) > 0 || a.Displaced != nil {
+	a.Done = false
+	if len(a.Gateways) > 0 || a.Displaced != nil {
 		if err := c.restoreRoutes(i); err != nil {
 			return err
 		}

@@ -39,7 +39,8 @@ func (t *transaction) addSilently(ctx context.Context, a *plan.Attachment, call 
 	}
 	call.Admit = func(plugin int) error { return errors.Join(admit(plugin), resume()) }
 	r, err := t.runner.Add(ctx, call)
-	return r, cmp.Or(err, resume())
+	resumeErr := resume() // also after a failure
+	return r, cmp.Or(err, resumeErr)
 }
 
 // replaceIPAM runs the IPAM plugin of a plugin that is known to announce, and puts weft-cni in its place.

@@ -72,7 +72,10 @@ func (h *handler) retryWhileAgentDown(ctx context.Context, request func() error)
 	defer cancel()
 	for {
 		err := request()
-		if !h.agentDown(err) || !wake.Pause(wait, agentPoll) {
+		if !h.agentDown(err) {
+			return err
+		}
+		if !wake.Pause(wait, agentPoll) {
 			return err
 		}
 	}
@@ -315,5 +318,8 @@ func (h *handler) checkBinary(a plan.Attachment, i int, key, name string, seen m
 	if len(a.Conf.Plugins) > 1 {
 		key = fmt.Sprintf("plugins[%d].%s", i, key)
 	}
-	return &cnierr.Error{Code: cnierr.Config, Object: "network " + a.Network, Field: key, Text: err.Error(), Err: cause.Detail{Cause: cause.PluginMissing, Network: a.Network}.Mark(err)}
+	return &cnierr.Error{
+		Code: cnierr.Config, Object: "network " + a.Network, Field: key, Text: err.Error(),
+		Err: cause.Detail{Cause: cause.PluginMissing, Network: a.Network}.Mark(err),
+	}
 }

@@ -91,7 +91,8 @@ func (t *transaction) decline(ctx context.Context, a *plan.Attachment, leased *i
 	} else {
 		t.mu.Lock() // concurrent attachments share the client
 		defer t.mu.Unlock()
-		if err := t.client.Decline(ctx, protocol.DeclineRequest{Conf: t.req.stdin, Sandbox: t.req.sandbox, Request: *a.IPAM, Conflicts: conflicts}); err != nil {
+		decline := protocol.DeclineRequest{Conf: t.req.stdin, Sandbox: t.req.sandbox, Request: *a.IPAM, Conflicts: conflicts}
+		if err := t.client.Decline(ctx, decline); err != nil {
 			outcome = err.Error()
 		}
 	}

@@ -67,7 +67,9 @@ func (c *Client) plan(ctx context.Context, verb string, req PlanRequest, read fu
 	for _, f := range req.Files {
 		have[f.Need] = true
 	}
-	c.wantsReport, c.wantsHandover, c.wantsPolicy = false, false, false
+	c.wantsReport = false
+	c.wantsHandover = false
+	c.wantsPolicy = false
 	for round := range maxRounds {
 		ask := Request{RequestID: requestID(req.Sandbox, strconv.Itoa(round)), Verb: verb, Plan: &req}
 		if verb == VerbApply {
@@ -78,7 +80,9 @@ func (c *Client) plan(ctx context.Context, verb string, req PlanRequest, read fu
 			return nil, err
 		}
 		if res.Plan != nil {
-			c.wantsReport, c.wantsHandover, c.wantsPolicy = res.Report, res.Handover, res.Policy
+			c.wantsReport = res.Report
+			c.wantsHandover = res.Handover
+			c.wantsPolicy = res.Policy
 			return res.Plan, nil
 		}
 		for _, need := range res.Need {

@@ -51,18 +51,32 @@ func Serve(r io.Reader, w io.Writer, answer func(Request) Response) error {
 	}
 }
 
+// hasBody reports whether r has the body that its verb needs, and whether the verb is known.
+func hasBody(r Request) (has, known bool) {
+	switch r.Verb {
+	case VerbPlan:
+		return r.Plan != nil, true
+	case VerbApply:
+		return r.Apply != nil, true
+	case VerbAllocate:
+		return r.Allocate != nil, true
+	case VerbDecline:
+		return r.Decline != nil, true
+	case VerbHandover:
+		return r.Handover != nil, true
+	case VerbPolicy:
+		return r.Policy != nil, true
+	case VerbReport:
+		return r.Report != nil, true
+	case VerbMigration:
+		return r.Migration != nil, true
+	}
+	return false, false
+}
+
 // respond builds the response to req, or to the error from reading it.
 func respond(req Request, readErr error, answer func(Request) Response) Response {
-	hasBody, known := map[string]bool{
-		VerbPlan:      req.Plan != nil,
-		VerbApply:     req.Apply != nil,
-		VerbAllocate:  req.Allocate != nil,
-		VerbDecline:   req.Decline != nil,
-		VerbHandover:  req.Handover != nil,
-		VerbPolicy:    req.Policy != nil,
-		VerbReport:    req.Report != nil,
-		VerbMigration: req.Migration != nil,
-	}[req.Verb]
+	complete, known := hasBody(req)
 	var res Response
 	switch {
 	case errors.Is(readErr, ErrTooLarge):
@@ -77,7 +91,7 @@ func respond(req Request, readErr error, answer func(Request) Response) Response
 		res.Error = &Error{Code: uint(cnierr.Internal), Msg: fmt.Sprintf(
 			"planner request has verb %s, but this planner supports %q, %q, %q, %q, %q, %q, %q and %q (protocol %s)",
 			cnierr.Quote(req.Verb), VerbPlan, VerbApply, VerbAllocate, VerbDecline, VerbHandover, VerbPolicy, VerbReport, VerbMigration, KnownVersions())}
-	case !hasBody:
+	case !complete:
 		res.Error = &Error{Code: uint(cnierr.Internal), Msg: fmt.Sprintf("planner request has verb %q and no body %q", req.Verb, req.Verb)}
 	default:
 		res = recovering(req, answer)

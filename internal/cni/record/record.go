@@ -153,7 +153,9 @@ func Decode(st journal.State, boot string) (*Sandbox, error) {
 		s.Attachments[i] = Attachment{Attachment: a, Attempted: in.Boot != boot || s.Body.Scratch != "", Leased: s.Body.Leased[i], Link: s.Body.Links[i]}
 		if i < len(s.Body.Taken) && len(s.Body.Taken[i]) > 0 && string(s.Body.Taken[i]) != "null" {
 			a := &s.Attachments[i]
-			a.Attempted, a.Done, a.Result = true, true, s.Body.Taken[i]
+			a.Attempted = true
+			a.Done = true
+			a.Result = s.Body.Taken[i]
 		}
 		if i < len(s.Body.Displaced) {
 			s.Attachments[i].Displaced = s.Body.Displaced[i]
@@ -189,7 +191,8 @@ func (s *Sandbox) apply(p journal.Phase) {
 		s.Finished = true
 	case p.Item == journal.WholeCall && p.Phase == journal.Undoing:
 		s.Finished = false
-		if s.Cleanups++; s.Cleanups == 1 {
+		s.Cleanups++
+		if s.Cleanups == 1 {
 			s.FirstCleanup = p.Time
 		}
 		if string(p.Result) == deleting {
@@ -207,7 +210,9 @@ func (a *Attachment) apply(p journal.Phase) {
 	case journal.Attempting:
 		a.Attempted = true
 	case journal.Done:
-		a.Attempted, a.Done, a.Result = true, true, p.Result
+		a.Attempted = true
+		a.Done = true
+		a.Result = p.Result
 		if l := new(Link); json.Unmarshal(p.Link, l) == nil {
 			a.Link = l
 		}

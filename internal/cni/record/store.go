@@ -31,9 +31,11 @@ func All(store *journal.Store, boot string) (all []*Sandbox, _ error) {
 		if err == nil {
 			s, err = Decode(st, boot)
 		}
-		if errs = append(errs, err); err == nil {
-			all = append(all, s)
+		if err != nil {
+			errs = append(errs, err)
+			continue
 		}
+		all = append(all, s)
 	}
 	return all, errors.Join(errs...)
 }

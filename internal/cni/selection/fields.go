@@ -78,7 +78,9 @@ func (p *parser) splitName(e *Element) {
 	if e.Namespace != "" && e.Namespace != ns {
 		p.errorf(".name", "%s conflicts with namespace %s", cnierr.Quote(e.Name), cnierr.Quote(e.Namespace))
 	}
-	e.Namespace, e.Name, e.SplitName = ns, name, true
+	e.Namespace = ns
+	e.Name = name
+	e.SplitName = true
 }
 
 func text(at func(*Element) *string) func(*Element, json.RawMessage) error {
@@ -161,7 +163,8 @@ func (p *parser) setCNIArgs(e *Element, raw json.RawMessage) error {
 	e.CNIArgs = raw
 	times := map[string]int{}
 	for _, key := range o.Keys() {
-		if times[key]++; times[key] == 2 {
+		times[key]++
+		if times[key] == 2 {
 			p.warn(".cni-args."+cnierr.Bound(key, maxShown), "duplicate key; the last value is used")
 		}
 	}
@@ -213,7 +216,8 @@ func (p *parser) portMapping(field string, o *netconf.Object) PortMapping {
 	m.ContainerPort = p.port(field+".containerPort", values[1])
 	if raw := values[2]; raw != nil {
 		s, err := netconf.Decode[string](raw, "a string")
-		if s = strings.ToLower(s); err != nil {
+		s = strings.ToLower(s)
+		if err != nil {
 			p.errorf(field+".protocol", "%w", err)
 		} else if s != "tcp" && s != "udp" && s != "sctp" && s != "" {
 			p.errorf(field+".protocol", "%s is not one of tcp, udp, sctp", cnierr.Quote(s))

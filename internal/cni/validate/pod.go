@@ -65,7 +65,8 @@ func Warnings(in plan.Input, planned []cnierr.Warning) []cnierr.Warning {
 		networks := map[plan.NADRef]*Addressing{}
 		requests := Requests(in.Pod, in.Conf.MultusNamespace)
 		for _, r := range requests {
-			if nad := in.NADs[r.Network]; networks[r.Network] == nil {
+			if networks[r.Network] == nil {
+				nad := in.NADs[r.Network]
 				a, found := checkPlugins(r.Network, nad.Config, func(need plan.Need) plan.File { return in.Files[need] })
 				networks[r.Network] = &a
 				add(append(found, rule.CheckIgnore(a.Object, nad.IgnoreRules)...))
@@ -103,7 +104,8 @@ func checkRequest(pod string, r Request, network *Addressing) (found []rule.Find
 			warn(rule.QuestionableAnnotation, field, "the static IPAM plugin needs a prefix length; write %s/LENGTH", ip)
 		case len(usable) == 0 || usable.Contains(addr) || slices.Contains(network.Routers, addr):
 		case network.IPAM == hostLocal:
-			warn(rule.AddressOutsideRange, field, "%s is outside the ranges %s of %s, so host-local will reject it", addr, cnierr.Bound(usable.String(), 256), network.Object)
+			warn(rule.AddressOutsideRange, field, "%s is outside the ranges %s of %s, so host-local will reject it",
+				addr, cnierr.Bound(usable.String(), 256), network.Object)
 		case network.IPAM == ipam.Type && hasLength:
 			warn(rule.AddressOutsideRange, field, "%s is not a usable address of %s, so the pod gets it in addition to an allocated one", addr, network.Object)
 		}

@@ -125,7 +125,8 @@ func (p *podRouting) addresses(r Request, network *Addressing) {
 	check := func(object, field string, prefix netip.Prefix) {
 		ipv6 = ipv6 || prefix.Addr().Is6()
 		if !r.Primary && slices.ContainsFunc(p.in.Pod.IPs, prefix.Contains) {
-			p.warn(rule.PrimarySubnetOverlap, object, field, "the subnet %s contains the pod's primary address, so the pod cannot reach the same addresses on both networks", prefix.Masked())
+			p.warn(rule.PrimarySubnetOverlap, object, field,
+				"the subnet %s contains the pod's primary address, so the pod cannot reach the same addresses on both networks", prefix.Masked())
 		}
 	}
 	for _, s := range network.subnets {
@@ -137,7 +138,8 @@ func (p *podRouting) addresses(r Request, network *Addressing) {
 		}
 	}
 	if network.noIPv6 != "" && (ipv6 || network.noIPv6InPod && p.hasIPv6) {
-		p.warn(rule.DisabledIPv6, network.Object, network.noIPv6, "disable_ipv6 removes IPv6 addresses that the pod was given, although network-status lists them")
+		p.warn(rule.DisabledIPv6, network.Object, network.noIPv6,
+			"disable_ipv6 removes IPv6 addresses that the pod was given, although network-status lists them")
 	}
 	p.hasIPv6 = p.hasIPv6 || ipv6
 }
@@ -149,7 +151,8 @@ func (p *podRouting) routes(r Request, network *Addressing) {
 		case isDefault && p.choosesDefault(own.dst.Addr()):
 		case isDefault && own.priority == 0 && p.primaryHasDefault(own.dst.Addr()):
 			if !rule.Ignored(p.in.NADs[r.Network].IgnoreRules, rule.SecondDefaultRoute) {
-				p.warn(rule.SecondDefaultRoute, p.pod, r.Field, "%s adds the route %s (%s) beside the primary network's default route, so traffic can leave through the wrong interface",
+				p.warn(rule.SecondDefaultRoute, p.pod, r.Field,
+					"%s adds the route %s (%s) beside the primary network's default route, so traffic can leave through the wrong interface",
 					network.Object, own.dst, own.field)
 			}
 		case !taken:

@@ -22,7 +22,9 @@ func Closest(word string, known ...string) (best string) {
 
 // editDistance counts insertions, deletions, substitutions and swaps of adjacent bytes.
 func editDistance(a, b string) int {
-	older, previous, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
+	older := make([]int, len(b)+1)
+	previous := make([]int, len(b)+1)
+	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j
 	}

@@ -118,7 +118,9 @@ func hostNetworkWarnings(pod *plan.Pod) (found []rule.Finding) {
 // input returns the input for a plan of the pod's own networks, with the other settings of conf.
 func input(conf *netconf.Conf, pod *plan.Pod) plan.Input {
 	c := *cmp.Or(conf, netconf.Defaults())
-	c.ClusterNetwork, c.DefaultNetworks, c.AuxiliaryCNIChainName = "", nil, ""
+	c.ClusterNetwork = ""
+	c.DefaultNetworks = nil
+	c.AuxiliaryCNIChainName = ""
 	c.Delegates = []netconf.Network{{Name: "pod-network", Plugins: []netconf.Plugin{{Type: PlaceholderType, Conf: []byte("{}")}}}}
 	return plan.Input{
 		Conf: &c, Pod: pod, Sandbox: plan.Sandbox{ContainerID: "CONTAINERID", IfName: "eth0"},
@@ -143,7 +145,8 @@ func Placeholder(need plan.Need) plan.File {
 	if kind != "confDir" {
 		name = PlaceholderType
 	}
-	f.Data = fmt.Appendf(nil, `{"name":%s,"type":%q,"capabilities":{"portMappings":true,"bandwidth":true,"ips":true,"mac":true,"infinibandGUID":true,"deviceID":true}}`,
+	f.Data = fmt.Appendf(nil,
+		`{"name":%s,"type":%q,"capabilities":{"portMappings":true,"bandwidth":true,"ips":true,"mac":true,"infinibandGUID":true,"deviceID":true}}`,
 		netconf.String(name), PlaceholderType)
 	return f
 }

@@ -133,9 +133,10 @@ func refused(err error) bool {
 
 func (c *client) get(ctx context.Context, want podName) (map[string][]string, error) {
 	req := &podresourcesv1.GetPodResourcesRequest{PodNamespace: want.namespace, PodName: want.name}
-	res, err := callWithRetry(ctx, c, Get, func(ctx context.Context, to podresourcesv1.PodResourcesListerClient) (*podresourcesv1.GetPodResourcesResponse, error) {
+	call := func(ctx context.Context, to podresourcesv1.PodResourcesListerClient) (*podresourcesv1.GetPodResourcesResponse, error) {
 		return to.Get(ctx, req)
-	})
+	}
+	res, err := callWithRetry(ctx, c, Get, call)
 	if err != nil {
 		return nil, err
 	}
@@ -178,9 +179,10 @@ func (c *client) list(ctx context.Context, begun time.Time, known func(map[podNa
 
 func (c *client) listNow(ctx context.Context) *listed {
 	l := &listed{begun: c.now(), pods: map[podName]map[string][]string{}}
-	res, err := callWithRetry(ctx, c, List, func(ctx context.Context, to podresourcesv1.PodResourcesListerClient) (*podresourcesv1.ListPodResourcesResponse, error) {
+	call := func(ctx context.Context, to podresourcesv1.PodResourcesListerClient) (*podresourcesv1.ListPodResourcesResponse, error) {
 		return to.List(ctx, &podresourcesv1.ListPodResourcesRequest{})
-	})
+	}
+	res, err := callWithRetry(ctx, c, List, call)
 	for _, p := range res.GetPodResources() {
 		found, e := podDevices(p)
 		if e != nil {
@@ -195,7 +197,9 @@ func (c *client) listNow(ctx context.Context) *listed {
 }
 
 // callWithRetry retries while the kubelet returns ResourceExhausted.
-func callWithRetry[T any](ctx context.Context, c *client, method Method, call func(context.Context, podresourcesv1.PodResourcesListerClient) (T, error)) (answer T, err error) {
+func callWithRetry[T any](
+	ctx context.Context, c *client, method Method, call func(context.Context, podresourcesv1.PodResourcesListerClient) (T, error),
+) (answer T, err error) {
 	// Jitter keeps rejected requests from retrying together.
 	backoff := wake.Backoff{Min: 10 * time.Millisecond, Max: 250 * time.Millisecond, Jitter: 2}
 	for {
@@ -207,7 +211,10 @@ func callWithRetry[T any](ctx context.Context, c *client, method Method, call fu
 			return answer, nil
 		}
 		err = fmt.Errorf("%s: %w", method, err)
-		if outcome != Exhausted || !backoff.Wait(ctx) {
+		if outcome != Exhausted {
+			return answer, err
+		}
+		if !backoff.Wait(ctx) {
 			return answer, err
 		}
 	}

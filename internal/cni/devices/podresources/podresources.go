@@ -123,7 +123,8 @@ func (s *Source) Devices(ctx context.Context, pod facts.PodRef) (Answer, error) 
 		s.cfg.Log.Warn("kubelet pod-resources query failed; using the device checkpoint", "pod", pod.Namespace+"/"+pod.Name, "error", err)
 		return Answer{Devices: devices.Merge(own), From: checkpointed(held)}, nil
 	case heldErr != nil:
-		s.cfg.Log.Warn("cannot read the kubelet's device checkpoint; devices of init containers may be missing", "pod", pod.Namespace+"/"+pod.Name, "error", heldErr)
+		s.cfg.Log.Warn("cannot read the kubelet's device checkpoint; devices of init containers may be missing",
+			"pod", pod.Namespace+"/"+pod.Name, "error", heldErr)
 	}
 	return Answer{Devices: devices.Merge(without(found, held, pod.UID), own), From: append([]Method{method}, checkpointed(held)...)}, nil
 }
@@ -136,7 +137,9 @@ func (s *Source) checkpoint(podUID string) (held *devices.Allocations, own map[s
 	}
 	switch {
 	case err != nil:
-		held, own, outcome = nil, nil, Failed
+		held = nil
+		own = nil
+		outcome = Failed
 	case held == nil:
 		outcome = Absent
 	}

@@ -106,10 +106,14 @@ func (s *Source) Pod(ctx context.Context, namespace, name string) (*plan.Pod, er
 		if p, ok := s.cluster.Pod(namespace, name); ok {
 			return PlanPod(p), nil
 		}
-		if time.Now().After(end) || !wake.Pause(ctx, latePoll) {
-			return s.Refresh(ctx, namespace, name) // also reports a cancelled ctx
+		if time.Now().After(end) {
+			break
+		}
+		if !wake.Pause(ctx, latePoll) {
+			break
 		}
 	}
+	return s.Refresh(ctx, namespace, name) // also reports a cancelled ctx
 }
 
 // Refresh implements planner.Refresher.

@@ -31,7 +31,8 @@ func (r *reader) Read(p []byte) (int, error) {
 	}
 	n, err := r.conn.Read(p[:min(len(p), len(r.head)-r.seen)])
 	copy(r.head[r.seen:], p[:n])
-	if r.seen += n; r.seen == len(r.head) && err == nil {
+	r.seen += n
+	if r.seen == len(r.head) && err == nil {
 		err = r.acquire(protocol.BodySize(r.head))
 	}
 	return n, err

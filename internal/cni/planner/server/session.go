@@ -135,7 +135,10 @@ func (s *Server) isDraining() bool {
 func (ses *session) refuse(why string) {
 	_ = ses.conn.SetDeadline(time.Now().Add(refusedTime))
 	text := cnierr.New(cnierr.Config, ses.s.String(), "", "%s", why)
-	if protocol.Write(ses.conn, protocol.Response{Version: protocol.Version, Error: protocol.NewError(text)}) != nil || ses.conn.CloseWrite() != nil {
+	if err := protocol.Write(ses.conn, protocol.Response{Version: protocol.Version, Error: protocol.NewError(text)}); err != nil {
+		return
+	}
+	if err := ses.conn.CloseWrite(); err != nil {
 		return
 	}
 	_, _ = io.Copy(io.Discard, io.LimitReader(ses.conn, refusedBytes))

@@ -137,7 +137,9 @@ func (c *Call) parseResult(i int, stdout []byte) (result *results.Result, prev [
 	failed := c.failure(cmdAdd, i, cnierr.Result)
 	if e, ok := parseError(stdout); ok {
 		// An error on stdout counts even with exit status 0.
-		failed.Code, failed.Msg, failed.Details = e.Code, e.Msg, e.Details
+		failed.Code = e.Code
+		failed.Msg = e.Msg
+		failed.Details = e.Details
 		return nil, nil, failed
 	}
 	result, err = results.Parse(stdout, c.Network.CNIVersion)
@@ -263,7 +265,9 @@ func (r *Runner) execute(ctx context.Context, c *Call, command string, i int, pl
 	}
 	binary, err := Find(pluginType, c.Path)
 	if err != nil {
-		failed.Code, failed.Msg, failed.Err = uint(cnierr.Delegate), err.Error(), err
+		failed.Code = uint(cnierr.Delegate)
+		failed.Msg = err.Error()
+		failed.Err = err
 		return nil, failed
 	}
 	p := process{

@@ -134,7 +134,9 @@ func (p *process) failure(failed *Error, stdout []byte, err error) *Error {
 	}
 	failed.Code = uint(cnierr.Delegate)
 	if e, ok := parseError(stdout); ok {
-		failed.Code, failed.Msg, failed.Details = e.Code, e.Msg, e.Details
+		failed.Code = e.Code
+		failed.Msg = e.Msg
+		failed.Details = e.Details
 		return failed
 	}
 	failed.Msg = err.Error()

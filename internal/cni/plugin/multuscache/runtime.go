@@ -51,7 +51,9 @@ func (f *resultFile) runtimeAdd(object string) RuntimeAdd {
 	add.apply(f)
 	add.Sandbox = plan.Sandbox{ContainerID: f.ContainerID, IfName: f.IfName, Netns: f.Netns, Args: add.Args}
 	add.Conf, add.Err = netconf.ParseFile(f.Config, nil, object)
-	add.Network, add.IfName, add.Default = add.Conf.Name, f.IfName, true
+	add.Network = add.Conf.Name
+	add.IfName = f.IfName
+	add.Default = true
 	r, err := results.Parse(add.Result, add.Conf.CNIVersion)
 	if err != nil {
 		add.Err = cmp.Or(add.Err, fmt.Errorf("%s: %w", object, err))

@@ -108,7 +108,8 @@ func Parse(b []byte) (Request, error) {
 	}
 	switch {
 	case o.Version != Version:
-		return o, fmt.Errorf("the agent's request has version %d, but this weft-cni supports version %d; restart the agent pod to reinstall the plugin", o.Version, Version)
+		return o, fmt.Errorf("the agent's request has version %d, but this weft-cni supports version %d; restart the agent pod to reinstall the plugin",
+			o.Version, Version)
 	case o.Task == Adopt && (o.PodUID == "" || o.ResultsDir == ""):
 		return o, errors.New(`the agent's request lacks the field "podUID" or "resultsDir"; this is a bug in Weft, please report it`)
 	case o.Task == Adopt:

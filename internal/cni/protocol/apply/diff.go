@@ -51,7 +51,8 @@ func Difference(s *record.Sandbox, p *plan.Plan) *Diff {
 	d := &Diff{}
 	kept := make([]bool, len(s.Attachments))
 	keep := func(i int) {
-		if kept[i] = true; s.Attachments[i].Pending() {
+		kept[i] = true
+		if s.Attachments[i].Pending() {
 			d.All = append(d.All, s.Attachments[i])
 		}
 	}

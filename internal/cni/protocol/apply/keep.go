@@ -60,7 +60,8 @@ func checkKept(s *record.Sandbox, kept *plan.Attachment, p *plan.Plan) error {
 	for i := range p.Attachments {
 		if want := &p.Attachments[i]; want.Selected && indexOf(s, want) < 0 && (want.IfName == kept.IfName || want.DeviceID == kept.DeviceID) {
 			return cnierr.New(cnierr.Config, "network "+want.Network, "",
-				"needs interface %s or PCI device %s, which the running VM keeps for network %s; restart or migrate the VM", kept.IfName, kept.DeviceID, kept.Network)
+				"needs interface %s or PCI device %s, which the running VM keeps for network %s; restart or migrate the VM",
+				kept.IfName, kept.DeviceID, kept.Network)
 		}
 	}
 	return nil
