@@ -68,10 +68,15 @@ Exit codes: 0 no failure, 1 a failure was found or the traffic is denied, 2 inva
 }
 
 func explainKind(word string) string {
-	return map[string]string{
-		"pod": "pod", "pods": "pod", "po": "pod", "node": "node", "nodes": "node", "no": "node",
-		"vmi": "vmi", "vmis": "vmi", "virtualmachineinstance": "vmi", "virtualmachineinstance.kubevirt.io": "vmi",
-	}[word]
+	switch word {
+	case "pod", "pods", "po":
+		return "pod"
+	case "node", "nodes", "no":
+		return "node"
+	case "vmi", "vmis", "virtualmachineinstance", "virtualmachineinstance.kubevirt.io":
+		return "vmi"
+	}
+	return ""
 }
 
 func (o *explainOptions) complete(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {

@@ -60,7 +60,8 @@ func resources() []resource {
 		short:   "List the network driver's devices with their pools and claims",
 		example: "  weft get devices",
 	}, {
-		names: []string{"claims", "claim", "resourceclaims", "resourceclaim"}, kind: "resourceclaim.resource.k8s.io", cluster: get.ListClaims, agent: get.AgentClaims,
+		names: []string{"claims", "claim", "resourceclaims", "resourceclaim"},
+		kind:  "resourceclaim.resource.k8s.io", cluster: get.ListClaims, agent: get.AgentClaims,
 		short:   "List ResourceClaims that have network devices",
 		example: "  weft get claims -A -o yaml",
 	}, {

@@ -53,7 +53,8 @@ use. Agents with ipam.takeOverWhereabouts then serve its networks; roll that set
 		Args:    noArgs(""), RunE: f.run(ipam.Import),
 	}
 	importCmd.Flags().BoolVar(&f.options.DropOrphans, "drop-orphans", false, "free the addresses of pods that are gone or finished")
-	importCmd.Flags().BoolVar(&f.options.IgnoreNodeSlices, "ignore-node-slices", false, "accept that every node allocates from the whole range, despite node_slice_size")
+	importCmd.Flags().BoolVar(&f.options.IgnoreNodeSlices, "ignore-node-slices", false,
+		"accept that every node allocates from the whole range, despite node_slice_size")
 
 	exportCmd := &cobra.Command{
 		Use: "export", Short: "Return networks and addresses to whereabouts",
@@ -62,7 +63,8 @@ allocate again. It also cancels an incomplete import.` + common,
 		Example: "  weft ipam export --dry-run\n  weft ipam export --whereabouts-namespace kube-system",
 		Args:    noArgs(""), RunE: f.run(ipam.Export),
 	}
-	exportCmd.Flags().StringVar(&f.options.Namespace, "whereabouts-namespace", "", "namespace in whereabouts' kubeconfig (default: that of the existing IPPools)")
+	exportCmd.Flags().StringVar(&f.options.Namespace, "whereabouts-namespace", "",
+		"namespace in whereabouts' kubeconfig (default: that of the existing IPPools)")
 	cmd.AddCommand(importCmd, exportCmd, f.newReleaseNode())
 	return cmd
 }

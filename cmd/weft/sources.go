@@ -46,7 +46,9 @@ func (s *sources) clusterFlags(cmd *cobra.Command) {
 	flags.StringVar(&s.kubeconfig, "kubeconfig", "", "kubeconfig file (default: $KUBECONFIG, ~/.kube/config, or the pod's service account)")
 	flags.StringVar(&s.overrides.CurrentContext, "context", "", "kubeconfig context; kubectl's other connection flags, such as --as and --server, work too")
 	names := clientcmd.RecommendedConfigOverrideFlags("")
-	names.CurrentContext.LongName, names.Timeout.LongName, names.ContextOverrideFlags.Namespace.LongName = "", "", ""
+	names.CurrentContext.LongName = ""
+	names.Timeout.LongName = ""
+	names.ContextOverrideFlags.Namespace.LongName = ""
 	names.ClusterOverrideFlags.APIServer.ShortName = "s"
 	kubectl := pflag.NewFlagSet("", pflag.ContinueOnError)
 	clientcmd.BindOverrideFlags(&s.overrides, kubectl, names)

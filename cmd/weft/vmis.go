@@ -127,7 +127,8 @@ func (s *sources) record(cmd *cobra.Command, args []string, file string) (*bundl
 		return nil, fmt.Errorf("parse the agent's bundle: %w", err)
 	}
 	if !b.HasDomain() {
-		fmt.Fprintf(cmd.ErrOrStderr(), "weft: warning: the agent could not read the libvirt domain of %s, so the recording lacks domainXML; run weft explain vmi %[1]s for the cause\n", args[0])
+		fmt.Fprintf(cmd.ErrOrStderr(), "weft: warning: the agent could not read the libvirt domain of %s, so the recording lacks domainXML; "+
+			"run weft explain vmi %[1]s for the cause\n", args[0])
 	}
 	return b, nil
 }

@@ -30,7 +30,9 @@ type Config struct {
 
 func (c Config) loader() clientcmd.ClientConfig {
 	rules := clientcmd.NewDefaultClientConfigLoadingRules()
-	rules.ExplicitPath, rules.MigrationRules, rules.WarnIfAllMissing = c.Path, nil, false
+	rules.ExplicitPath = c.Path
+	rules.MigrationRules = nil
+	rules.WarnIfAllMissing = false
 	return clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, &c.Overrides)
 }
 

@@ -47,7 +47,8 @@ func Watch(ctx context.Context, client *rest.Client, draw func(*Cache) error) er
 		case <-watching.Done():
 		}
 	}
-	if err := context.Cause(watching); ctx.Err() == nil {
+	err := context.Cause(watching)
+	if ctx.Err() == nil {
 		return err
 	}
 	return nil

@@ -71,7 +71,8 @@ func (d *doctor) checkCRDs(ctx context.Context) {
 				d.add(ResultWarn, check, fmt.Sprintf("%s does not serve version %s", name, v2alpha1.Version), "replace it with deploy/crd-"+of.resource+".yaml")
 			case !supports:
 				d.add(ResultInfo, check, name+" has no status.conditions, so configuration errors appear only as events",
-					"kubectl get events --field-selector=involvedObject.kind="+of.kind+"; to get conditions, replace the CRD with deploy/crd-"+of.resource+".yaml")
+					"kubectl get events --field-selector=involvedObject.kind="+of.kind+
+						"; to get conditions, replace the CRD with deploy/crd-"+of.resource+".yaml")
 			default:
 				fine++
 			}

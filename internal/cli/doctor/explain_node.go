@@ -30,7 +30,8 @@ func ExplainNode(ctx context.Context, name string, agent *debug.NodeAnswer, api 
 	default:
 		c.agentState(agent)
 		a := agent.State.Counts
-		c.info("agent counts", "%s, %s, %s, %d of them unfinished, %d orphaned, %d quarantined", output.Count(a.Pods, "pod"), output.Count(a.Networks, "network"),
+		c.info("agent counts", "%s, %s, %s, %d of them unfinished, %d orphaned, %d quarantined",
+			output.Count(a.Pods, "pod"), output.Count(a.Networks, "network"),
 			output.Count(a.Records, "record"), a.HalfDone, a.Dead, a.Quarantined)
 	}
 	if api == nil {

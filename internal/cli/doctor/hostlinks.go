@@ -99,7 +99,8 @@ func (d *clusterDoctor) checkHostLinks(ctx context.Context) {
 		}
 		if len(lacking) > 0 {
 			result := faultIf(len(found)+len(unknown) == 0 || d.podWaits(lacking, []string{network})) // the network may be meant for other nodes
-			d.addAt(result, linksCheck, "NetworkAttachmentDefinition "+network, "annotation "+hostlink.Annotation, "matches no link, or several, on "+output.Some(lacking), remedy())
+			d.addAt(result, linksCheck, "NetworkAttachmentDefinition "+network, "annotation "+hostlink.Annotation,
+				"matches no link, or several, on "+output.Some(lacking), remedy())
 		}
 	}
 }

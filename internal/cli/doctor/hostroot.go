@@ -34,7 +34,8 @@ func (r hostRoot) path(path string) string {
 			done = next
 			continue
 		}
-		if links++; links > maxLinks {
+		links++
+		if links > maxLinks {
 			return filepath.Join(string(r), next) // a symlink loop
 		}
 		if filepath.IsAbs(target) {

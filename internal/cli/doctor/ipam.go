@@ -57,7 +57,8 @@ func (d *clusterDoctor) checkLeases(ctx context.Context, list *get.AddressList) 
 		pods[a.Network] = append(pods[a.Network], a.Namespace+"/"+a.Name+" ("+a.IP+")")
 	}
 	for _, network := range slices.Sorted(maps.Keys(pods)) {
-		d.addAt(ResultWarn, "addresses", "network "+network, "", "other pods can get the addresses of "+output.Some(pods[network])+", which are not leased to them",
+		d.addAt(ResultWarn, "addresses", "network "+network, "",
+			"other pods can get the addresses of "+output.Some(pods[network])+", which are not leased to them",
 			"a running agent recreates a lost lease within seconds; if this lasts, recreate these pods")
 	}
 }
@@ -105,7 +106,9 @@ func (d *clusterDoctor) checkRandomPicks(pools []get.Pool) {
 		}
 	}
 	if len(networks) > 0 {
-		d.add(ResultWarn, ipamCheck, "addresses are picked at random from the whole subnet of "+output.Some(slices.Compact(networks))+", so a pod can get the address of a router or another host",
+		d.add(ResultWarn, ipamCheck,
+			"addresses are picked at random from the whole subnet of "+output.Some(slices.Compact(networks))+
+				", so a pod can get the address of a router or another host",
 			`set exclude, or range_start and range_end; if only pods use the subnet, confirm with "order": "random" in ipam`)
 	}
 }

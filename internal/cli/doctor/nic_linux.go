@@ -98,8 +98,15 @@ func (n *NIC) problem(err error) {
 }
 
 func (n *NIC) describe(f pci.Function, host nicReader, sysfs string) {
-	n.Vendor, n.Device, n.Driver, n.NUMANode, n.PCIeRoot = f.Vendor, f.Device, f.Driver, f.NUMANode, f.PCIeRoot
-	n.PF, n.TotalVFs, n.NumVFs, n.SwitchMode = string(f.PF), f.TotalVFs, f.NumVFs, "unknown"
+	n.Vendor = f.Vendor
+	n.Device = f.Device
+	n.Driver = f.Driver
+	n.NUMANode = f.NUMANode
+	n.PCIeRoot = f.PCIeRoot
+	n.PF = string(f.PF)
+	n.TotalVFs = f.TotalVFs
+	n.NumVFs = f.NumVFs
+	n.SwitchMode = "unknown"
 	if mode, err := host.SwitchMode(f.Addr); err == nil {
 		n.SwitchMode = mode
 	} else if !errors.Is(err, fs.ErrNotExist) {
@@ -125,7 +132,11 @@ func (n *NIC) vf(f pci.Function, host nicReader) NICVF {
 		n.problem(err)
 		return vf
 	}
-	vf.MAC, vf.VLAN, vf.QoS, vf.Trust, vf.Spoof = state.MAC.String(), state.VLAN, state.QoS, state.Trust, state.Spoof
+	vf.MAC = state.MAC.String()
+	vf.VLAN = state.VLAN
+	vf.QoS = state.QoS
+	vf.Trust = state.Trust
+	vf.Spoof = state.Spoof
 	return vf
 }
 
@@ -139,6 +150,10 @@ func release() string {
 
 // WriteTable prints the NIC and its VFs.
 func (n *NIC) WriteTable(w io.Writer) error {
+	iommu := "yes"
+	if !n.IOMMU {
+		iommu = "no (VFs cannot be bound to vfio-pci)"
+	}
 	p := output.Page{W: w}
 	p.Table([][]string{
 		{"kernel:", n.Kernel},
@@ -148,7 +163,7 @@ func (n *NIC) WriteTable(w io.Writer) error {
 		{"switch mode:", n.SwitchMode},
 		{"NUMA node:", fmt.Sprint(n.NUMANode)},
 		{"PCIe root:", n.PCIeRoot},
-		{"IOMMU:", map[bool]string{true: "yes", false: "no (VFs cannot be bound to vfio-pci)"}[n.IOMMU]},
+		{"IOMMU:", iommu},
 		{"virtual functions:", n.counts()},
 	})
 	rows := [][]string{{"VF", "PCI ADDRESS", "DRIVER", "INTERFACE", "IOMMU GROUP", "MAC", "VLAN", "QOS", "TRUST", "SPOOF CHECK"}}

@@ -80,7 +80,8 @@ func (r *Report) decision(table *assign.Table, d assign.Decision, exists bool, o
 		s, _ := table.Config(v.Config)
 		switch {
 		case v.State == assign.Conflicting:
-			r.add(ResultWarn, what, v.Config+" selects the node and is in conflict: "+s.Message, "change its nodeSelector, or delete one of the two cluster configurations")
+			r.add(ResultWarn, what, v.Config+" selects the node and is in conflict: "+s.Message,
+				"change its nodeSelector, or delete one of the two cluster configurations")
 		case v.Err != nil:
 			r.add(ResultFault, what, v.Config+" selects the node and is invalid: "+v.Err.Error(), "fix it; until then the node keeps its current configuration")
 		case v.Config == d.Config:
@@ -94,11 +95,13 @@ func (r *Report) decision(table *assign.Table, d assign.Decision, exists bool, o
 	case d.State == assign.Frozen && exists:
 		r.info(own, "stays unchanged until %s is fixed or another cluster configuration selects the node", owner)
 	case d.State == assign.Governed && owner != d.Config:
-		r.add(ResultWarn, own, "has not yet been updated from "+d.Config, "check that weft-operator is running: kubectl -n kube-system logs -l app.kubernetes.io/component=operator --tail=-1")
+		r.add(ResultWarn, own, "has not yet been updated from "+d.Config,
+			"check that weft-operator is running: kubectl -n kube-system logs -l app.kubernetes.io/component=operator --tail=-1")
 	case d.State == assign.Governed:
 		r.ok(own, "was generated from %s", owner)
 	case owner != "":
-		r.add(ResultWarn, own, "was generated from "+owner+", which no longer applies to the node", "check that weft-operator is running: kubectl -n kube-system logs -l app.kubernetes.io/component=operator --tail=-1")
+		r.add(ResultWarn, own, "was generated from "+owner+", which no longer applies to the node",
+			"check that weft-operator is running: kubectl -n kube-system logs -l app.kubernetes.io/component=operator --tail=-1")
 	case exists:
 		r.ok(own, "was created manually; the operator leaves it unchanged")
 	case slices.ContainsFunc(d.Selecting, func(v assign.Verdict) bool { return v.State == assign.Conflicting }):

@@ -32,7 +32,8 @@ func (d *clusterDoctor) lintObjects(ctx context.Context, objects lint.Objects) {
 	}
 	const version = "resource.k8s.io/v1"
 	// Without a node configuration, parameters under the driver's name are not for Weft.
-	if objects.NodeConfigs = list("claims", rest.NodeConfigs()); len(objects.NodeConfigs) > 0 {
+	objects.NodeConfigs = list("claims", rest.NodeConfigs())
+	if len(objects.NodeConfigs) > 0 {
 		objects.Claims = list("ResourceClaims", rest.ResourceClaims())
 		objects.Templates = list("ResourceClaimTemplates", rest.NewResource("ResourceClaimTemplate", version, "resourceclaimtemplates"))
 		objects.Classes = list("DeviceClasses", rest.NewResource("DeviceClass", version, "deviceclasses"))
@@ -45,7 +46,8 @@ func (d *clusterDoctor) lintObjects(ctx context.Context, objects lint.Objects) {
 		if f.Severity == rule.Fault {
 			result, d.invalid[f.Object] = ResultFault, true
 		}
-		if count[f.Rule]++; count[f.Rule] <= maxPerRule {
+		count[f.Rule]++
+		if count[f.Rule] <= maxPerRule {
 			r, _ := rule.Lookup(f.Rule)
 			d.addAt(result, checkOf(f), f.Object, f.Field, f.Text+f.Rule.Suffix(), r.Remedy)
 			d.Checks[len(d.Checks)-1].Rule = f.Rule
@@ -53,7 +55,8 @@ func (d *clusterDoctor) lintObjects(ctx context.Context, objects lint.Objects) {
 	}
 	for _, r := range rule.All() {
 		if more := count[r.ID] - maxPerRule; more > 0 {
-			d.add(ResultInfo, "lint", fmt.Sprintf("%d more findings of rule %s are not shown", more, r.ID), "to see all, pipe kubectl get -A -o yaml of these objects to weft lint -f -")
+			d.add(ResultInfo, "lint", fmt.Sprintf("%d more findings of rule %s are not shown", more, r.ID),
+				"to see all, pipe kubectl get -A -o yaml of these objects to weft lint -f -")
 		}
 	}
 	valid := len(objects.NADs)

@@ -121,7 +121,8 @@ func (d *doctor) checkWeftCNI(ctx context.Context) {
 		return
 	}
 	if info, err := os.Stat(at); err == nil && info.Mode().Perm()&0o022 != 0 {
-		d.add(ResultFault, "weft-cni", fmt.Sprintf("%s is writable by other users (mode %#o)", at, info.Mode().Perm()), "reinstall it with mode 0755 and find out what changed it; it runs as root")
+		d.add(ResultFault, "weft-cni", fmt.Sprintf("%s is writable by other users (mode %#o)", at, info.Mode().Perm()),
+			"reinstall it with mode 0755 and find out what changed it; it runs as root")
 	}
 	_, version, err := buildInfo(at)
 	if err == nil && d.root.isLocal() {
@@ -137,7 +138,8 @@ func (d *doctor) checkWeftCNI(ctx context.Context) {
 	case version != want && version == unreleased && !d.root.isLocal() && d.state == nil:
 		d.skip("the version of %s: binaries under --root are not executed", at)
 	case version != want:
-		d.add(ResultWarn, "weft-cni", fmt.Sprintf("%s has version %s, expected %s", at, version, want), "restart the agent's pod, which installs the matching version")
+		d.add(ResultWarn, "weft-cni", fmt.Sprintf("%s has version %s, expected %s", at, version, want),
+			"restart the agent's pod, which installs the matching version")
 	default:
 		d.ok("weft-cni", "%s has version %s", at, version)
 	}

@@ -33,9 +33,12 @@ func (d *doctor) checkPermissions(ctx context.Context) {
 		d.skip("the agent's RBAC permissions (needs --kubeconfig)")
 		return
 	}
-	user, subject, groups := "", "the kubeconfig's account", []string(nil)
+	var user string
+	var groups []string
+	subject := "the kubeconfig's account"
 	if namespace, name, ok := strings.Cut(d.ServiceAccount, "/"); ok {
-		user, subject = "system:serviceaccount:"+namespace+":"+name, "service account "+d.ServiceAccount
+		user = "system:serviceaccount:" + namespace + ":" + name
+		subject = "service account " + d.ServiceAccount
 		groups = []string{"system:serviceaccounts", "system:serviceaccounts:" + namespace, "system:authenticated"}
 	}
 	var missing []string
@@ -51,7 +54,8 @@ func (d *doctor) checkPermissions(ctx context.Context) {
 		}
 	}
 	if len(missing) > 0 {
-		d.add(ResultFault, "rights", subject+" lacks RBAC permissions: "+strings.Join(missing, ", "), "apply deploy/rbac.yaml, or bind its ClusterRole to the account")
+		d.add(ResultFault, "rights", subject+" lacks RBAC permissions: "+strings.Join(missing, ", "),
+			"apply deploy/rbac.yaml, or bind its ClusterRole to the account")
 		return
 	}
 	d.ok("rights", "%s has all %d RBAC permissions that the agent needs", subject, len(all))

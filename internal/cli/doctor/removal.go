@@ -52,14 +52,17 @@ func (d *clusterDoctor) checkRemoval() (everywhere bool) {
 	switch {
 	case len(waiting) > 0:
 		d.add(ResultWarn, removalCheck, "Weft is being removed, so new pods get only the primary network; pods still need it on "+output.Some(waiting),
-			fmt.Sprintf("delete or restart the pods that kubectl logs -n %s %s names; to cancel, set the Helm value uninstall.enabled=false", example.Namespace, example.Name))
+			fmt.Sprintf("delete or restart the pods that kubectl logs -n %s %s names; to cancel, set the Helm value uninstall.enabled=false",
+				example.Namespace, example.Name))
 	case len(done) > 0:
-		d.add(ResultInfo, removalCheck, "Weft is being removed, and no pod needs it on "+output.Some(done), "when that holds for every node, run helm uninstall")
+		d.add(ResultInfo, removalCheck, "Weft is being removed, and no pod needs it on "+output.Some(done),
+			"when that holds for every node, run helm uninstall")
 	default:
 		return everywhere
 	}
 	if len(get.NeededPlugins(d.nads)[ipam.Type]) > 0 {
-		d.add(ResultInfo, removalCheck, "AddressLeases are not released during the removal", "once no pod uses Weft's addresses, run kubectl delete addressleases --all")
+		d.add(ResultInfo, removalCheck, "AddressLeases are not released during the removal",
+			"once no pod uses Weft's addresses, run kubectl delete addressleases --all")
 	}
 	return everywhere
 }

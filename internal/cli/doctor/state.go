@@ -135,14 +135,16 @@ func (d *doctor) checkRecords() {
 	report(ResultInfo, t.inProgress, "with an ADD or DEL in progress", "")
 	report(ResultWarn, t.stuck, "unfinished for more than 5 minutes", "the runtime's next CNI DEL cleans these up; weft get pods shows the error")
 	report(ResultWarn, t.dead, "without a sandbox", "Weft cleans these up gradually; if one remains, weft get pods shows the plugin's error")
-	report(ResultFault, t.corrupt, "that cannot be read", "delete the pod; Weft then quarantines the record and cleans up what it can. Check for leaked addresses")
+	report(ResultFault, t.corrupt, "that cannot be read",
+		"delete the pod; Weft then quarantines the record and cleans up what it can. Check for leaked addresses")
 	report(ResultWarn, t.newer, "written by a newer version of Weft", "reinstall that version, and delete these pods before downgrading")
 	quarantined := 0
 	if entries, err := journal.List(filepath.Join(d.root.path(d.StateDir), statedir.Quarantine)); err == nil {
 		quarantined = len(entries)
 	}
 	if quarantined > 0 {
-		d.add(ResultWarn, check, fmt.Sprintf("%s in %s", output.Count(quarantined, "record"), filepath.Join(d.StateDir, statedir.Quarantine)), "read the .reason file next to each record; quarantined records are removed after 7 days")
+		d.add(ResultWarn, check, fmt.Sprintf("%s in %s", output.Count(quarantined, "record"), filepath.Join(d.StateDir, statedir.Quarantine)),
+			"read the .reason file next to each record; quarantined records are removed after 7 days")
 	}
 	d.ok(check, "%s, %d fully attached", output.Count(t.all, "record"), t.fine)
 }

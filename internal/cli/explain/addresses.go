@@ -84,7 +84,11 @@ func (ex *examination) checkAddresses(ctx context.Context, planned *lint.Explana
 // duplicate reports a duplicate address. Between nodes, it is harmless on a network that is local to each.
 func (ex *examination) duplicate(a *get.Address) {
 	network := ex.nads[a.Network].Network
-	f := &Failure{Cause: cause.DuplicateAddress, Message: fmt.Sprintf("network %s, interface %s: %s", a.Network, a.Interface, a.Duplicate), Remedy: DuplicateRemedy(a, network)}
+	f := &Failure{
+		Cause:   cause.DuplicateAddress,
+		Message: fmt.Sprintf("network %s, interface %s: %s", a.Network, a.Interface, a.Duplicate),
+		Remedy:  DuplicateRemedy(a, network),
+	}
 	bridge, uplink, _ := ex.bridge(a.Network)
 	if a.Shared.Node == ex.Node || uplink || bridge.Spans || len(network.Types) > 0 && !network.MayBeLocal() {
 		ex.fail(f)

@@ -29,23 +29,28 @@ const FreeAddresses = "enlarge the range or delete pods that use it; weft get po
 // remedies has the usual remedy of each cause that Weft names itself.
 var remedies = map[cause.ID]string{
 	cause.ClaimNotPrepared: "check the claim's parameters with kubectl describe resourceclaim, and the node's network driver with weft get configs",
-	cause.NetworkMissing: "correct the name in the pod's annotation, as NAMESPACE/NAME for a network in another namespace, or create the NetworkAttachmentDefinition; " +
+	cause.NetworkMissing: "correct the name in the pod's annotation, as NAMESPACE/NAME for a network in another namespace, " +
+		"or create the NetworkAttachmentDefinition; " +
 		"weft get networks lists the existing ones",
-	cause.InvalidNetworks:    "correct the annotation or NetworkAttachmentDefinition that the error names; weft lint -f FILE shows the line",
-	cause.PolicyNotEnforced:  "follow the advice in the error, or ask a cluster administrator to run weft explain node for the pod's node",
-	cause.IPAMDisabled:       get.EnableIPAM,
-	cause.IPAMClaimUnusable:  "follow the advice in the error; kubectl get ipamclaims -o yaml shows each claim's network and addresses",
-	cause.RangeFull:          FreeAddresses,
-	cause.PluginMissing:      InstallPlugins,
-	cause.MasterMissing:      "add the name of the node's link to the annotation " + hostlink.Annotation + " of the NetworkAttachmentDefinition, or run the pod on another node",
-	cause.GatewayUnreachable: "use a gateway inside the network's subnet: correct gateway or the route's gw in the NetworkAttachmentDefinition, or default-route in the pod's annotation",
+	cause.InvalidNetworks:   "correct the annotation or NetworkAttachmentDefinition that the error names; weft lint -f FILE shows the line",
+	cause.PolicyNotEnforced: "follow the advice in the error, or ask a cluster administrator to run weft explain node for the pod's node",
+	cause.IPAMDisabled:      get.EnableIPAM,
+	cause.IPAMClaimUnusable: "follow the advice in the error; kubectl get ipamclaims -o yaml shows each claim's network and addresses",
+	cause.RangeFull:         FreeAddresses,
+	cause.PluginMissing:     InstallPlugins,
+	cause.MasterMissing: "add the name of the node's link to the annotation " + hostlink.Annotation +
+		" of the NetworkAttachmentDefinition, or run the pod on another node",
+	cause.GatewayUnreachable: "use a gateway inside the network's subnet: " +
+		"correct gateway or the route's gw in the NetworkAttachmentDefinition, or default-route in the pod's annotation",
 	cause.AddressInUse: "delete the pod that has the address, or request another one; if that pod is gone, its node has not released the address yet, " +
 		"and weft get addresses ADDRESS tells a cluster administrator why",
-	cause.HostLinkDown:  RepairLink,
-	cause.InterfaceLost: "restore the node's link if it is missing; then recreate the pod, unless hot-plug (Helm value upkeep.hotPlug=true) attaches the network again",
-	cause.NotAttached:   "recreate the pod; the Helm value upkeep.hotPlug=true attaches networks to running pods, and startupTaint.enabled=true keeps pods off new nodes until Weft runs",
-	cause.AgentDown:     "ask a cluster administrator to run weft explain node for the pod's node",
-	cause.Other:         "fix the error above; kubectl describe pod shows earlier errors",
+	cause.HostLinkDown: RepairLink,
+	cause.InterfaceLost: "restore the node's link if it is missing; " +
+		"then recreate the pod, unless hot-plug (Helm value upkeep.hotPlug=true) attaches the network again",
+	cause.NotAttached: "recreate the pod; the Helm value upkeep.hotPlug=true attaches networks to running pods, " +
+		"and startupTaint.enabled=true keeps pods off new nodes until Weft runs",
+	cause.AgentDown: "ask a cluster administrator to run weft explain node for the pod's node",
+	cause.Other:     "fix the error above; kubectl describe pod shows earlier errors",
 }
 
 // causeOfReason has the event reasons that name a cause by themselves.

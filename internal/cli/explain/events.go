@@ -65,7 +65,8 @@ func (ex *examination) lastFailure(reasons ...string) *Failure {
 			last = nil // the sandbox was created; the pod's status lags during an image pull
 		case slices.Contains(reasons, e.reason):
 			// The kubelet repeats Weft's error, in full and without annotations. Either event may sort first.
-			if f := e.failure(); last == nil || e.annotated || last.Cause == cause.Other || !strings.Contains(f.Message, strings.TrimSuffix(last.Message, "…")) {
+			f := e.failure()
+			if last == nil || e.annotated || last.Cause == cause.Other || !strings.Contains(f.Message, strings.TrimSuffix(last.Message, "…")) {
 				last = f
 			}
 			last.Time = e.time

@@ -28,7 +28,8 @@ func (d *Diagnosis) checkAddressless(warnings []lint.Finding) {
 		if f.Rule == r.ID {
 			d.fail(&Failure{
 				Cause: cause.Misconfigured, Rule: r.ID, Message: describe(f),
-				Remedy: r.Remedy + "; then recreate the pod. If it is intended, add " + string(r.ID) + " to the annotation " + rule.IgnoreAnnotation + " of " + f.Object,
+				Remedy: r.Remedy + "; then recreate the pod. " +
+					"If it is intended, add " + string(r.ID) + " to the annotation " + rule.IgnoreAnnotation + " of " + f.Object,
 			})
 		}
 	}

@@ -36,7 +36,8 @@ func (ex *examination) checkPlacement(ctx context.Context, api *rest.Client, pla
 	case older || ex.pod.CreationTimestamp.Time.Before(since):
 		ex.attribute(cause.NotPlaced, "the pod lacks "+lacks+", because it is older than that network or than placement.enabled", "recreate the pod")
 	default:
-		ex.attribute(cause.NotPlaced, "the pod lacks "+lacks+": it was admitted while the placement webhook did not answer, or before the network got its annotation", recreate)
+		ex.attribute(cause.NotPlaced,
+			"the pod lacks "+lacks+": it was admitted while the placement webhook did not answer, or before the network got its annotation", recreate)
 	}
 }
 

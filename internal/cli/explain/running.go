@@ -76,7 +76,8 @@ func (ex *examination) checkEdits() (outdated bool) {
 	for _, e := range ex.attached() {
 		if at := ex.attachedAt(e); !at.IsZero() && ex.nads[e.Name].edited.After(at) {
 			outdated = true
-			ex.Unseen = append(ex.Unseen, fmt.Sprintf("the configuration of %s: network %s was edited after it was attached; recreate the pod to apply the edit", e.Interface, e.Name))
+			ex.Unseen = append(ex.Unseen, fmt.Sprintf("the configuration of %s: network %s was edited after it was attached; "+
+				"recreate the pod to apply the edit", e.Interface, e.Name))
 		}
 	}
 	return outdated
@@ -147,7 +148,8 @@ func (ex *examination) checkDevices(ctx context.Context, api *rest.Client) {
 			if i := slices.IndexFunc(d.Conditions, func(c metav1.Condition) bool { return c.Reason == "DeviceUnhealthy" }); i >= 0 {
 				ex.fail(&Failure{
 					Cause: cause.DeviceFailed, Message: output.OneLine(fmt.Sprintf("ResourceClaim %s, device %s: %s", name, d.Device, d.Conditions[i].Message)),
-					Remedy: "repair the device on the node, or recreate the pod and its claim to get another one", Time: d.Conditions[i].LastTransitionTime.Time,
+					Remedy: "repair the device on the node, or recreate the pod and its claim to get another one",
+					Time:   d.Conditions[i].LastTransitionTime.Time,
 				})
 			}
 		}

@@ -33,7 +33,10 @@ func parseIP(text string) netip.Addr {
 
 // add appends one copy of a per IP address, in canonical notation.
 func (l *AddressList) add(a Address, meta *metav1.ObjectMeta, mac string, ips []string) {
-	a.Namespace, a.Name, a.labels, a.deleted = meta.Namespace, meta.Name, meta.Labels, meta.DeletionTimestamp != nil
+	a.Namespace = meta.Namespace
+	a.Name = meta.Name
+	a.labels = meta.Labels
+	a.deleted = meta.DeletionTimestamp != nil
 	a.workload = cmp.Or(a.workload, a.Holder())
 	if parsed, err := net.ParseMAC(mac); err == nil && slices.Max(parsed) > 0 { // an unconfigured VF has all zeros
 		a.MAC = parsed.String()

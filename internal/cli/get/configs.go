@@ -48,7 +48,8 @@ func Configs(ctx context.Context, api lister) (*ConfigList, error) {
 	for _, o := range objects {
 		var c v2alpha1.CiliumNetworkDriverNodeConfig
 		if err := json.Unmarshal(o.Raw, &c); err != nil {
-			list.Configs = append(list.Configs, NodeConfig{Node: o.Meta.Name, Pools: []string{}, Managers: []string{}, Problem: fmt.Sprintf("cannot be read: %v", err)})
+			problem := fmt.Sprintf("cannot be read: %v", err)
+			list.Configs = append(list.Configs, NodeConfig{Node: o.Meta.Name, Pools: []string{}, Managers: []string{}, Problem: problem})
 			continue
 		}
 		n := nodeConfig(&c)
@@ -111,7 +112,8 @@ func (l *ConfigList) WriteTable(w io.Writer) error {
 	rows := [][]string{{"NODE", "MANAGERS", "POOLS", "ACCEPTED", "READY", "CLUSTER CONFIG", "PROBLEM"}}
 	for _, c := range l.Configs {
 		rows = append(rows, []string{
-			c.Node, cmp.Or(strings.Join(c.Managers, ","), "-"), cmp.Or(strings.Join(c.Pools, ","), "-"), c.Accepted, c.Ready, cmp.Or(c.Cluster, "-"), output.OneLine(c.Problem),
+			c.Node, cmp.Or(strings.Join(c.Managers, ","), "-"), cmp.Or(strings.Join(c.Pools, ","), "-"),
+			c.Accepted, c.Ready, cmp.Or(c.Cluster, "-"), output.OneLine(c.Problem),
 		})
 	}
 	return output.Table(w, rows)

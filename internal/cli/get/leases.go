@@ -140,12 +140,18 @@ func (l *AddressList) addLeases(ctx context.Context, api rest.Finder) {
 func leaseUsers(l *lease.Lease) []Address {
 	a := Address{IP: l.Spec.Address, Network: l.Spec.Network, Kind: "addresslease", Name: l.Name, Lease: l.Name}
 	if claim := l.Spec.Claim; claim != nil {
-		a.Kind, a.Namespace, a.Name = "ipamclaim", claim.Namespace, claim.Name
+		a.Kind = "ipamclaim"
+		a.Namespace = claim.Namespace
+		a.Name = claim.Name
 	}
 	all := slices.Repeat([]Address{a}, max(1, len(l.Spec.Holders)))
 	for i, h := range l.Spec.Holders {
 		a := &all[i]
-		a.Kind, a.Namespace, a.Name, a.Interface, a.Node = "pod", h.Pod.Namespace, h.Pod.Name, h.Interface, h.Node
+		a.Kind = "pod"
+		a.Namespace = h.Pod.Namespace
+		a.Name = h.Pod.Name
+		a.Interface = h.Interface
+		a.Node = h.Node
 		a.Network = l.NetworkOf(h)
 	}
 	return all

@@ -96,7 +96,9 @@ func NodeHealth(node *corev1.Node, agent *cluster.Agent, needed map[string][]str
 	}
 	n.AgentPod = agent.Namespace + "/" + agent.Name
 	if r := agent.Report; r != nil {
-		n.Version, n.Warnings, n.Plugins = r.Version, r.Warnings, append(n.Plugins, r.Plugins...)
+		n.Version = r.Version
+		n.Warnings = r.Warnings
+		n.Plugins = append(n.Plugins, r.Plugins...)
 	}
 	for _, plugin := range slices.Sorted(maps.Keys(needed)) {
 		if plugin != ipam.Type && !agent.Allocates(plugin) && agent.Report.Lacks(plugin) { // weft-ipam is part of Weft

@@ -75,10 +75,10 @@ func ListPods(ctx context.Context, finder rest.Finder, req Request) (output.Resu
 		return output.Result{}, err
 	}
 	list := &PodList{Pods: []Pod{}, Unseen: []string{"whether pods have the networks in cni.defaultNetworks"}}
+	annotations := []string{plan.NetworksAnnotation, plan.DefaultNetworkAnnotation, plan.StatusAnnotation}
 	for _, o := range objects {
-		if !slices.Contains(req.Names, o.Meta.Name) && !slices.ContainsFunc([]string{plan.NetworksAnnotation, plan.DefaultNetworkAnnotation, plan.StatusAnnotation}, func(a string) bool {
-			return strings.TrimSpace(o.Meta.Annotations[a]) != ""
-		}) {
+		annotated := slices.ContainsFunc(annotations, func(a string) bool { return strings.TrimSpace(o.Meta.Annotations[a]) != "" })
+		if !annotated && !slices.Contains(req.Names, o.Meta.Name) {
 			list.Others++
 			continue
 		}

@@ -224,9 +224,9 @@ func (l *VMIList) Table(wide bool) func(io.Writer) error {
 		}
 		p := output.Page{W: w}
 		p.Table(rows)
-		for i := range l.VMIs {
-			if m := &l.VMIs[i]; wide {
-				writeVMIProblems(&p, m)
+		if wide {
+			for i := range l.VMIs {
+				writeVMIProblems(&p, &l.VMIs[i])
 			}
 		}
 		return p.Err
@@ -239,7 +239,8 @@ func (l *VMIList) rows(m *snapshot.VM, wide bool) [][]string {
 	for i := range m.Interfaces {
 		e := &m.Interfaces[i]
 		row := append(slices.Clip(begin),
-			output.Dash(output.OneLine(e.Name)), output.Dash(output.OneLine(e.MAC)), output.Dash(strings.Join(e.Shown(), ",")), output.Dash(output.OneLine(e.InterfaceName)), output.Dash(strings.ReplaceAll(e.InfoSource, ", ", ",")))
+			output.Dash(output.OneLine(e.Name)), output.Dash(output.OneLine(e.MAC)), output.Dash(strings.Join(e.Shown(), ",")),
+			output.Dash(output.OneLine(e.InterfaceName)), output.Dash(strings.ReplaceAll(e.InfoSource, ", ", ",")))
 		if wide {
 			queues := "-"
 			if e.QueueCount != 0 {

@@ -83,7 +83,10 @@ func (r *Result) readPath(ctx context.Context, o Options, path string) error {
 	for _, path := range expand(path) {
 		if info, err := os.Stat(path); err != nil || !info.IsDir() {
 			errs = errors.Join(errs, r.addFile(path, false))
-		} else if r.addDir(path, o.Recursive) == 0 && r.Unread == nil {
+			continue
+		}
+		added := r.addDir(path, o.Recursive)
+		if added == 0 && r.Unread == nil {
 			errs = errors.Join(errs, fmt.Errorf("%s holds no *.yaml, *.yml, *.json, *.conf or *.conflist files; subdirectories are read only with -R", path))
 		}
 	}

@@ -47,7 +47,8 @@ func (m *migration) runExport(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if plan = planExport(s, m.Options); s.err() != nil {
+	plan = planExport(s, m.Options)
+	if s.err() != nil {
 		return s.err()
 	}
 	fmt.Fprintf(m.Out, "Exporting %s to namespace %s.\n", output.Count(len(plan.exported), "address"), plan.namespace)

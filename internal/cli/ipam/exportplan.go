@@ -54,7 +54,8 @@ func planExport(s *snapshot, o Options) *exportPlan {
 func (p *exportPlan) emptyPools() {
 	explicit := p.namespace != ""
 	for _, old := range p.pools {
-		if p.namespace = cmp.Or(p.namespace, old.Namespace); old.Namespace == p.namespace {
+		p.namespace = cmp.Or(p.namespace, old.Namespace)
+		if old.Namespace == p.namespace {
 			p.pool(old.Name, old.Spec.Range).ObjectMeta = old.ObjectMeta
 			p.wantPools[old.Name].ManagedFields = nil
 		} else if !explicit {
@@ -71,7 +72,8 @@ func (p *exportPlan) checkNative() {
 	for _, ours := range p.native {
 		for _, theirs := range p.subnets {
 			if ours.config.Space == theirs.config.Space && len(ipam.Set(ours.Usable).Intersect(theirs.Usable)) > 0 {
-				p.problemf("network %s (weft-ipam) shares addresses with network %s (whereabouts); give both the same ipam.type, or separate their ranges", ours.network, theirs.network)
+				p.problemf("network %s (weft-ipam) shares addresses with network %s (whereabouts); give both the same ipam.type, or separate their ranges",
+					ours.network, theirs.network)
 			}
 		}
 	}
@@ -115,7 +117,8 @@ func (p *exportPlan) add(u use) {
 		} else if slice := p.slice(n, u.holder.Node); slice.Contains(u.ip) {
 			p.enter(p.pool(poolName(u.space, u.holder.Node, slice), slice), u, n.config.Overlapping)
 		} else {
-			p.problemf("%s of pod %s is outside the slice that whereabouts gives node %s; delete the pod, or remove node_slice_size from network %s", u.address, u.holder.Pod, u.holder.Node, n.network)
+			p.problemf("%s of pod %s is outside the slice that whereabouts gives node %s; delete the pod, or remove node_slice_size from network %s",
+				u.address, u.holder.Pod, u.holder.Node, n.network)
 		}
 	}
 	if len(subnets) == 0 {
@@ -150,12 +153,14 @@ func (p *exportPlan) pool(name string, subnet netip.Prefix) *pool {
 func (p *exportPlan) enter(pl *pool, u use, reserve bool) {
 	offset, ok := pl.offset(u.ip)
 	if !ok {
-		p.problemf("%s of pod %s is 2^63 or more addresses into %s, which whereabouts cannot store; delete the pod, or use a smaller range", u.address, u.holder.Pod, pl.Spec.Range)
+		p.problemf("%s of pod %s is 2^63 or more addresses into %s, which whereabouts cannot store; delete the pod, or use a smaller range",
+			u.address, u.holder.Pod, pl.Spec.Range)
 	}
 	user := podInterface{u.holder.Pod.String(), u.holder.Interface}
 	// whereabouts releases the first entry with a matching ID, so an unknown ID must still be unique.
 	pl.Spec.Allocations[offset] = allocation{cmp.Or(u.holder.Container, u.holder.Pod.UID), user}
-	if name := reservationName(u.address); reserve {
+	if reserve {
+		name := reservationName(u.address)
 		p.wantReservations[name] = newReservation(p.namespace, name, user)
 	}
 	p.exported[u.address] = true

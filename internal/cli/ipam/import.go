@@ -41,7 +41,8 @@ func (m *migration) runImport(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if plan = planImport(s, m.pods, m.Options); s.err() != nil {
+	plan = planImport(s, m.pods, m.Options)
+	if s.err() != nil {
 		return s.err()
 	}
 	fmt.Fprintf(m.Out, "Importing %s, dropping %s.\n", output.Count(len(plan.create), "address"), output.Count(len(plan.orphans), "orphan"))

@@ -30,7 +30,8 @@ func planImport(s *snapshot, earlier map[string]pod, o Options) *importPlan {
 	}
 	for _, n := range s.subnets {
 		if n.sliced() && !o.IgnoreNodeSlices {
-			s.problemf("network %s sets node_slice_size, but Weft allocates from the whole range on every node; pass --ignore-node-slices if no route depends on the slices", n.network)
+			s.problemf("network %s sets node_slice_size, but Weft allocates from the whole range on every node; "+
+				"pass --ignore-node-slices if no route depends on the slices", n.network)
 		}
 	}
 	p.readPools()
@@ -123,7 +124,8 @@ func (p *importPlan) merge(all []use) []use {
 		case !ok, first.leaving:
 			merged[u.address] = u
 		case !u.leaving && u.unconfirmed && !first.unconfirmed:
-			p.problemf("%s belongs to pod %s, as whereabouts confirms, but the network-status of pod %s also lists it; delete pod %[3]s", u.address, first.holder.Pod, u.holder.Pod)
+			p.problemf("%s belongs to pod %s, as whereabouts confirms, but the network-status of pod %s also lists it; delete pod %[3]s",
+				u.address, first.holder.Pod, u.holder.Pod)
 		case !u.leaving:
 			p.problemf("%s is assigned to both pod %s and pod %s; delete one of them", u.address, first.holder.Pod, u.holder.Pod)
 		}
@@ -137,6 +139,7 @@ func (p *importPlan) addLease(u use) {
 	case l == nil:
 		p.create = append(p.create, lease.Object(u.space, u.network, u.ip, u.holder))
 	case !u.leaving && !slices.ContainsFunc(l.Spec.Holders, func(h v1alpha1.Holder) bool { return h.Pod == u.holder.Pod }):
-		p.problemf("%s is assigned to pod %s, but AddressLease %s belongs to another pod or claim; delete the pod, or wait until the lease is released", u.address, u.holder.Pod, l.Name)
+		p.problemf("%s is assigned to pod %s, but AddressLease %s belongs to another pod or claim; delete the pod, or wait until the lease is released",
+			u.address, u.holder.Pod, l.Name)
 	}
 }

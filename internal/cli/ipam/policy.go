@@ -58,10 +58,14 @@ func whereaboutsGuard() guard {
 		name: takeover.Policy,
 		rule: admissionv1.RuleWithOperations{
 			Operations: []admissionv1.OperationType{admissionv1.Create, admissionv1.Update},
-			Rule:       admissionv1.Rule{APIGroups: []string{whereaboutsGroup}, APIVersions: []string{"*"}, Resources: []string{"ippools", "overlappingrangeipreservations"}},
+			Rule: admissionv1.Rule{
+				APIGroups: []string{whereaboutsGroup}, APIVersions: []string{"*"},
+				Resources: []string{"ippools", "overlappingrangeipreservations"},
+			},
 		},
-		allow:   fmt.Sprintf("request.?options.?fieldManager.orValue('') == '%s'", exportManager),
-		message: "whereabouts was stopped by weft ipam import; if this persists, finish the import or export, and check that this node's agent has ipam.takeOverWhereabouts",
+		allow: fmt.Sprintf("request.?options.?fieldManager.orValue('') == '%s'", exportManager),
+		message: "whereabouts was stopped by weft ipam import; " +
+			"if this persists, finish the import or export, and check that this node's agent has ipam.takeOverWhereabouts",
 		probe: rest.Request{
 			Resource: reservations(), Namespace: metav1.NamespaceSystem,
 			Body: newReservation(metav1.NamespaceSystem, "weft-probe", podInterface{Pod: "weft/probe"}),
@@ -100,7 +104,8 @@ func leaseGuard(s *snapshot) guard {
 			Operations: []admissionv1.OperationType{admissionv1.Create},
 			Rule:       admissionv1.Rule{APIGroups: []string{v1alpha1.Group}, APIVersions: []string{"*"}, Resources: []string{"addressleases"}},
 		},
-		allow: fmt.Sprintf("object.spec.?network.orValue('') in %s || !%s[?object.spec.?space.orValue('')].orValue([]).exists(r, cidr(r).containsIP(ip(object.spec.address)))",
+		allow: fmt.Sprintf("object.spec.?network.orValue('') in %s || "+
+			"!%s[?object.spec.?space.orValue('')].orValue([]).exists(r, cidr(r).containsIP(ip(object.spec.address)))",
 			exemptList, rangeMap),
 		message: "weft ipam export returned this range to whereabouts; use another range, or run weft ipam import",
 		probe:   rest.Request{Resource: lease.Resource(), Body: lease.Object(probeSpace, "", probe.Addr())},

@@ -92,7 +92,8 @@ func table(leases []*lease.Lease, node string) [][]string {
 
 // confirmed reports whether the user typed the node's name before ctx ended.
 func confirmed(ctx context.Context, o ReleaseOptions) bool {
-	fmt.Fprintf(o.Prompt, "If node %s is still running, other pods will get duplicates of these addresses.\nType its name to confirm that it is powered off: ", o.Node)
+	fmt.Fprintf(o.Prompt,
+		"If node %s is still running, other pods will get duplicates of these addresses.\nType its name to confirm that it is powered off: ", o.Node)
 	answer := make(chan string, 1)
 	go func() {
 		line, _ := bufio.NewReader(o.In).ReadString('\n') // an error leaves the name incomplete

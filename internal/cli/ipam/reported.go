@@ -45,7 +45,8 @@ func (s *snapshot) reported(stored []use) []use {
 					continue
 				}
 				n, known := &byNetwork[e.Name][i], confirmed[podAddress{p.Metadata.UID, ip}]
-				if taken[n]++; !known && taken[n] > requests[e.Name] {
+				taken[n]++
+				if !known && taken[n] > requests[e.Name] {
 					ignored++
 					continue
 				}
@@ -53,7 +54,8 @@ func (s *snapshot) reported(stored []use) []use {
 			}
 		}
 		if ignored > 0 {
-			s.warnings = append(s.warnings, fmt.Sprintf("ignoring %d of the addresses in the network-status of pod %s, which it did not request and nothing else confirms; "+
+			s.warnings = append(s.warnings, fmt.Sprintf("ignoring %d of the addresses in the network-status of pod %s, "+
+				"which it did not request and nothing else confirms; "+
 				"if the pod really has them, delete it", ignored, name))
 		}
 	}
@@ -97,7 +99,8 @@ func (s *snapshot) checkSpaces(stored, reported []use) {
 	}
 	for _, u := range reported {
 		if got := spaces[key{u.holder.Pod.UID, u.holder.Interface, u.ip}]; len(got) > 0 && !slices.Contains(got, u.space) {
-			s.problemf("network %s has network_name %q, but the address of pod %s is stored under %q; pass whereabouts.conf with --flat-file, or recreate the pod",
+			s.problemf("network %s has network_name %q, but the address of pod %s is stored under %q; "+
+				"pass whereabouts.conf with --flat-file, or recreate the pod",
 				u.network, u.space, u.holder.Pod, got[0])
 		}
 	}

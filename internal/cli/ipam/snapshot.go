@@ -110,10 +110,12 @@ func (s *snapshot) err() error {
 func readSnapshot(ctx context.Context, api rest.Finder, flatFile []byte) (*snapshot, error) {
 	s := &snapshot{}
 	var nads []nad
-	err := cmp.Or(
-		list(ctx, api, rest.NADs(), &nads), list(ctx, api, slicePools(), &s.slices), list(ctx, api, pools(), &s.pools),
-		list(ctx, api, reservations(), &s.reservations), list(ctx, api, lease.Resource(), &s.leases),
-	)
+	nadsErr := list(ctx, api, rest.NADs(), &nads)
+	slicesErr := list(ctx, api, slicePools(), &s.slices)
+	poolsErr := list(ctx, api, pools(), &s.pools)
+	reservationsErr := list(ctx, api, reservations(), &s.reservations)
+	leasesErr := list(ctx, api, lease.Resource(), &s.leases)
+	err := cmp.Or(nadsErr, slicesErr, poolsErr, reservationsErr, leasesErr)
 	if err != nil {
 		return nil, err
 	}

@@ -70,14 +70,20 @@ type slicePool struct {
 
 func newPool(namespace, name string, subnet netip.Prefix) *pool {
 	p := &pool{}
-	p.APIVersion, p.Kind, p.Namespace, p.Name = whereaboutsVersion, pools().Kind, namespace, name
+	p.APIVersion = whereaboutsVersion
+	p.Kind = pools().Kind
+	p.Namespace = namespace
+	p.Name = name
 	p.Spec.Range, p.Spec.Allocations = subnet, map[string]allocation{}
 	return p
 }
 
 func newReservation(namespace, name string, user podInterface) *reservation {
 	r := &reservation{Spec: user}
-	r.APIVersion, r.Kind, r.Namespace, r.Name = whereaboutsVersion, reservations().Kind, namespace, name
+	r.APIVersion = whereaboutsVersion
+	r.Kind = reservations().Kind
+	r.Namespace = namespace
+	r.Name = name
 	return r
 }
 
@@ -111,7 +117,8 @@ func (p *pool) at(offset string) (netip.Addr, bool) {
 	n, err := strconv.ParseUint(offset, 10, 64)
 	first := p.Spec.Range.Addr()
 	sum := new(big.Int).SetUint64(n)
-	if sum.Add(sum, number(first)); err != nil || sum.BitLen() > first.BitLen() {
+	sum.Add(sum, number(first))
+	if err != nil || sum.BitLen() > first.BitLen() {
 		return netip.Addr{}, false
 	}
 	ip, _ := netip.AddrFromSlice(sum.FillBytes(first.AsSlice()))

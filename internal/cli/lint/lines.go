@@ -80,7 +80,9 @@ func value(text string, at int, field string) int {
 // member finds the object key that starts field. The longest key wins, because keys may contain dots.
 // Among duplicates the last wins, as in encoding/json.
 func member(text string, at int, d *json.Decoder, field string) int {
-	best, size, rest := at, 0, ""
+	best := at
+	size := 0
+	rest := ""
 	for d.More() {
 		token, err := d.Token()
 		key, ok := token.(string)
@@ -91,8 +93,11 @@ func member(text string, at int, d *json.Decoder, field string) int {
 		var raw json.RawMessage
 		broken := d.Decode(&raw) != nil
 		if after, ok := strings.CutPrefix(field, key); ok && key != "" && len(key) >= size && (after == "" || strings.IndexByte(".[ ", after[0]) >= 0) {
-			best, size, rest = end-1, len(key), after
-			if start := at + int(d.InputOffset()) - len(raw); !broken && strings.Trim(rest, " .") != "" {
+			best = end - 1
+			size = len(key)
+			rest = after
+			if !broken && strings.Trim(rest, " .") != "" {
+				start := at + int(d.InputOffset()) - len(raw)
 				best = deeper(text, start, rest, best)
 			}
 		}
@@ -171,9 +176,7 @@ func (s *scalarScanner) take(c byte) bool {
 	if space(c) {
 		return true
 	}
-	for s.at < len(s.src) && (space(s.src[s.at]) || s.blankEscape()) {
-		s.skip(1)
-	}
+	s.skipBlanks()
 	if s.quote != 0 && s.at+1 < len(s.src) && (s.quote == '"' && s.src[s.at] == '\\' || s.quote == '\'' && s.src[s.at] == '\'') {
 		s.at++
 	}
@@ -184,13 +187,23 @@ func (s *scalarScanner) take(c byte) bool {
 	return true
 }
 
-// blankEscape skips the backslash of an escaped space or line break.
-func (s *scalarScanner) blankEscape() bool {
-	if s.quote != '"' || s.at+1 >= len(s.src) || s.src[s.at] != '\\' || strings.IndexByte("ntr \n", s.src[s.at+1]) < 0 {
-		return false
+// skipBlanks advances past white space, whether or not it is escaped.
+func (s *scalarScanner) skipBlanks() {
+	for s.at < len(s.src) {
+		switch {
+		case space(s.src[s.at]):
+			s.skip(1)
+		case s.atBlankEscape():
+			s.skip(2)
+		default:
+			return
+		}
 	}
-	s.at++
-	return true
+}
+
+// atBlankEscape reports whether an escaped space or line break comes next.
+func (s *scalarScanner) atBlankEscape() bool {
+	return s.quote == '"' && s.at+1 < len(s.src) && s.src[s.at] == '\\' && strings.IndexByte("ntr \n", s.src[s.at+1]) >= 0
 }
 
 func space(c byte) bool { return c == ' ' || c == '\n' || c == '\t' || c == '\r' }

@@ -18,7 +18,9 @@ import (
 // about a network at most once per rule.
 func checkOverlaps(networks []*validate.Addressing) (found []rule.Finding) {
 	type segment struct{ pool, link string }
-	byLink, byPool, bySegment := map[string][]span{}, map[string][]span{}, map[segment][]*validate.Addressing{}
+	byLink := map[string][]span{}
+	byPool := map[string][]span{}
+	bySegment := map[segment][]*validate.Addressing{}
 	for i, a := range networks {
 		for j := range a.Ranges {
 			if a.Link != "" {
@@ -28,7 +30,8 @@ func checkOverlaps(networks []*validate.Addressing) (found []rule.Finding) {
 				byPool[a.Pool] = append(byPool[a.Pool], span{&a.Ranges[j], i, a.Link})
 			}
 		}
-		if key := (segment{a.Pool, a.Link}); a.IPAM == ipam.Type {
+		if a.IPAM == ipam.Type {
+			key := segment{a.Pool, a.Link}
 			bySegment[key] = append(bySegment[key], a)
 		}
 	}
@@ -38,14 +41,16 @@ func checkOverlaps(networks []*validate.Addressing) (found []rule.Finding) {
 			for _, pair := range overlaps(groups[key]) {
 				if later, earlier := pair[0], pair[1]; !warned[later.network] {
 					warned[later.network] = true
-					found = append(found, id.At(networks[later.network].Object, later.Field, fmt.Sprintf(format, later.Interval, networks[earlier.network].Object)))
+					text := fmt.Sprintf(format, later.Interval, networks[earlier.network].Object)
+					found = append(found, id.At(networks[later.network].Object, later.Field, text))
 				}
 			}
 		}
 	}
 	report(byLink, rule.OverlappingRanges, "the range %s overlaps that of %s on the same host interface, so pods can get the same address; use disjoint ranges")
 	// Leases in one address space never conflict, so copies of a network are fine.
-	report(byPool, rule.SharedAddressSpace, "the range %s overlaps that of %s on another host interface or VLAN, so both allocate from one pool; if they are separate networks, give each its own network_name")
+	report(byPool, rule.SharedAddressSpace, "the range %s overlaps that of %s on another host interface or VLAN, so both allocate from one pool; "+
+		"if they are separate networks, give each its own network_name")
 	for _, a := range networks {
 		key := segment{a.Pool, a.Link}
 		found = append(found, checkUnreserved(bySegment[key])...)

@@ -62,7 +62,10 @@ func (c *schemaChecker) prune(n *yaml.Node, t reflect.Type, path string, line in
 	if value, is := boolean(n); is {
 		out.Tag, out.Value = "!!bool", strconv.FormatBool(value)
 	}
-	wants := map[reflect.Kind]string{reflect.String: "!!str", reflect.Int: "!!int", reflect.Int64: "!!int", reflect.Bool: "!!bool", reflect.Slice: "!!seq", reflect.Struct: "!!map", reflect.Map: "!!map"}
+	wants := map[reflect.Kind]string{
+		reflect.String: "!!str", reflect.Int: "!!int", reflect.Int64: "!!int", reflect.Bool: "!!bool", reflect.Slice: "!!seq",
+		reflect.Struct: "!!map", reflect.Map: "!!map",
+	}
 	if want := wants[t.Kind()]; out.ShortTag() != want {
 		c.report(rule.InvalidDriverConfig, line, path, "is "+typeNames(out.ShortTag())+", must be "+typeNames(want)+quoting(want, n))
 		c.bad = append(c.bad, path)
@@ -130,7 +133,10 @@ func memberType(t reflect.Type, key string) (reflect.Type, bool) {
 }
 
 func typeNames(tag string) string {
-	names := map[string]string{"!!str": "a string", "!!int": "a whole number", "!!float": "a number", "!!bool": "true or false", "!!seq": "a list", "!!map": "an object"}
+	names := map[string]string{
+		"!!str": "a string", "!!int": "a whole number", "!!float": "a number", "!!bool": "true or false", "!!seq": "a list",
+		"!!map": "an object",
+	}
 	if name, ok := names[tag]; ok {
 		return name
 	}

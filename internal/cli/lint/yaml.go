@@ -17,7 +17,8 @@ var pairs, elements = yamltext.Pairs, yamltext.Elements
 
 // child returns the node at a path of mapping keys, or nil.
 func child(n *yaml.Node, path ...string) *yaml.Node {
-	if n = resolved(n); len(path) == 0 {
+	n = resolved(n)
+	if len(path) == 0 {
 		return n
 	}
 	for key, value := range pairs(n) {
@@ -64,12 +65,16 @@ func fieldLine(n *yaml.Node, field string) int {
 		parent, path := resolved(n), strings.TrimPrefix(field, ".")
 		n = nil
 		if i, rest, ok := index(path); ok && i >= 0 && i < len(elements(parent)) {
-			n, field, line = parent.Content[i], rest, parent.Content[i].Line
+			n = parent.Content[i]
+			field = rest
+			line = parent.Content[i].Line
 		}
 		for key, value := range pairs(parent) {
 			rest, ok := strings.CutPrefix(path, key.Value)
 			if ok && key.Value != "" && (n == nil || len(rest) <= len(field)) && (rest == "" || rest[0] == '.' || rest[0] == '[') {
-				n, field, line = value, rest, key.Line
+				n = value
+				field = rest
+				line = key.Line
 			}
 		}
 	}

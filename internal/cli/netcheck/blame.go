@@ -38,7 +38,8 @@ func (c *check) blame(ctx context.Context) {
 		case known && !uplink:
 			m.Fault = "its bridge has no uplink; on the node, run: ip link set LINK master BRIDGE"
 		case len(working)-len(isolated) >= 2:
-			m.Fault = fmt.Sprintf("it reaches no other node, while others reach each other; check its link, VLAN and switch port, and filters on MAC addresses or UDP port %d", Port)
+			m.Fault = fmt.Sprintf("it reaches no other node, while others reach each other; "+
+				"check its link, VLAN and switch port, and filters on MAC addresses or UDP port %d", Port)
 		}
 	}
 }

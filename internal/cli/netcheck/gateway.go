@@ -53,7 +53,10 @@ func Gateways(ctx context.Context, device string, declared []netip.Addr) ([]Gate
 				gateways = append(gateways, Gateway{IP: ip, Routed: slices.Contains(routed, ip), Answers: answered})
 			}
 		}
-		if !slices.ContainsFunc(gateways, func(g Gateway) bool { return !g.Answers }) || !wake.Pause(ctx, replyTimeout) {
+		if !slices.ContainsFunc(gateways, func(g Gateway) bool { return !g.Answers }) {
+			return gateways, err
+		}
+		if !wake.Pause(ctx, replyTimeout) {
 			return gateways, err
 		}
 	}

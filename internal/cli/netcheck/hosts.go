@@ -49,7 +49,8 @@ func (r *Report) addGateways(members []*member) {
 		}
 	}
 	for _, ip := range slices.SortedFunc(maps.Keys(silent), netip.Addr.Compare) {
-		text := fmt.Sprintf("the gateway %s does not answer ARP or neighbour discovery from %s; check the gateway, and the network's subnet, master and VLAN", ip, output.Some(silent[ip]))
+		text := fmt.Sprintf("the gateway %s does not answer ARP or neighbour discovery from %s; "+
+			"check the gateway, and the network's subnet, master and VLAN", ip, output.Some(silent[ip]))
 		if routed[ip] {
 			r.problem("%s", text)
 		} else {

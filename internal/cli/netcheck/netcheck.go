@@ -200,7 +200,8 @@ func (c *check) sendTargets(ctx context.Context, m *member) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	_, err = c.api.PatchPod(ctx, c.Namespace, m.pod, "", []rest.Op{{Op: "add", Path: rest.Pointer("metadata", "annotations", targetsAnnotation), Value: string(value)}})
+	ops := []rest.Op{{Op: "add", Path: rest.Pointer("metadata", "annotations", targetsAnnotation), Value: string(value)}}
+	_, err = c.api.PatchPod(ctx, c.Namespace, m.pod, "", ops)
 	return err
 }
 

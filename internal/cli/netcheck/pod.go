@@ -64,7 +64,9 @@ func (c *check) podSpec(m *member) *corev1.Pod {
 			},
 		}
 	}
-	describe, reply, measure := container(describeStep), container(replyStep), container(measureStep)
+	describe := container(describeStep)
+	reply := container(replyStep)
+	measure := container(measureStep)
 	describe.Env = []corev1.EnvVar{{Name: gatewaysVariable, Value: strings.Join(c.gateways, " ")}}
 	measure.VolumeMounts = []corev1.VolumeMount{{Name: targetsFile, MountPath: targetsDir}}
 	if c.resource != "" {

@@ -43,9 +43,11 @@ func (c *check) readNetwork(ctx context.Context) error {
 	case n.Problem != "":
 		return fmt.Errorf("network %s/%s is invalid: %s", n.Namespace, n.Name, n.Problem)
 	case n.Resource == "" && len(c.Nodes) == 0 && slices.ContainsFunc(n.Types, func(t string) bool { return facts.Plugin(t).TakesDevice }):
-		return cli.Usagef("network %s has no resourceName, so probe pods would take its host device from every node; use --node to name nodes where the device is unused", n.Name)
+		return cli.Usagef("network %s has no resourceName, so probe pods would take its host device from every node; "+
+			"use --node to name nodes where the device is unused", n.Name)
 	case hasFixedAddress(n):
-		return cli.Usagef("network %s has a fixed static address, so probe pods would conflict with the pod that uses it; check a copy without ipam instead", n.Name)
+		return cli.Usagef("network %s has a fixed static address, so probe pods would conflict with the pod that uses it; "+
+			"check a copy without ipam instead", n.Name)
 	case slices.Contains(n.IPAM, "static") && len(c.IPs) == 0:
 		return cli.Usagef("network %s uses static IPAM; pass one unused address per node with --ip", n.Name)
 	case slices.Contains(n.IPAM, "host-local") && len(c.IPs) == 0:
@@ -73,7 +75,8 @@ func (c *check) checkPools(ctx context.Context, pods int) error {
 			return fmt.Errorf("network %s/%s is invalid: %s", p.Namespace, p.Name, p.Problem)
 		}
 		if p.Usable.Size() < uint64(p.Used+pods) {
-			return fmt.Errorf("network %s/%s needs %d free addresses for the probe pods, but range %s has %s; enlarge it or check fewer nodes", p.Namespace, p.Name, pods, p.Range, p.Free)
+			return fmt.Errorf("network %s/%s needs %d free addresses for the probe pods, but range %s has %s; enlarge it or check fewer nodes",
+				p.Namespace, p.Name, pods, p.Range, p.Free)
 		}
 	}
 	return nil

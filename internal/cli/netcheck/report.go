@@ -61,7 +61,8 @@ func (c *check) report() *Report {
 			holders[ip] = m.Name
 		}
 		if first := c.typical(); first.MTU != m.MTU {
-			r.problem(`the interface MTU is %d on %s but %d on %s; give the nodes' interfaces the same MTU, or set "mtu" in the network`, first.MTU, first.Name, m.MTU, m.Name)
+			r.problem(`the interface MTU is %d on %s but %d on %s; give the nodes' interfaces the same MTU, or set "mtu" in the network`,
+				first.MTU, first.Name, m.MTU, m.Name)
 		}
 		if m.Fault != "" {
 			r.problem("%s is at fault: %s", m.Name, m.Fault)
@@ -94,7 +95,8 @@ func (r *Report) addPaths(m *member, atFault func(Path) bool, bridge string) {
 		if bridge != "" {
 			hint = "; the bridge " + bridge + " needs an uplink on each node" + hint
 		}
-		r.problem("%s cannot reach %s; check the nodes' links and VLANs, and filters on MAC addresses or UDP port %d%s", m.Name, output.Some(unreachable), Port, hint)
+		r.problem("%s cannot reach %s; check the nodes' links and VLANs, and filters on MAC addresses or UDP port %d%s",
+			m.Name, output.Some(unreachable), Port, hint)
 	}
 	if len(limited) > 0 {
 		r.problem(`%s has MTU %d but can send only %s; raise the MTU along the path, or lower "mtu" in the network`, m.Name, m.MTU, output.Some(limited))

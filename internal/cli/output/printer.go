@@ -109,7 +109,8 @@ func subtract(a, b []string) []string {
 	}
 	var left []string
 	for _, line := range a {
-		if counts[key(line)]--; counts[key(line)] < 0 {
+		counts[key(line)]--
+		if counts[key(line)] < 0 {
 			left = append(left, line)
 		}
 	}

@@ -157,7 +157,11 @@ func loadKeeper(dir string) (*Keeper, error) {
 func stateHome(dir string) (string, error) {
 	if dir == "" {
 		dir = filepath.Join(os.TempDir(), fmt.Sprintf("weft-%d", os.Geteuid()), "sandbox")
-		if cache, err := os.UserCacheDir(); err == nil && os.MkdirAll(cache, 0o700) == nil {
+		cache, err := os.UserCacheDir()
+		if err == nil {
+			err = os.MkdirAll(cache, 0o700)
+		}
+		if err == nil {
 			dir = filepath.Join(cache, "weft", "sandbox")
 		}
 	}

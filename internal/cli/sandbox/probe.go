@@ -215,7 +215,10 @@ func listen(ctx context.Context, path string, end Endpoint, link string, port ui
 	addr := netip.AddrPortFrom(zoned(end.Address, end.index), port)
 	for {
 		conn, err := n.ListenUDP(ctx, link, addr)
-		if !errors.Is(err, unix.EADDRNOTAVAIL) || !wake.Pause(ctx, resendAfter) {
+		if !errors.Is(err, unix.EADDRNOTAVAIL) {
+			return conn, err
+		}
+		if !wake.Pause(ctx, resendAfter) {
 			return conn, err
 		}
 	}

@@ -108,7 +108,9 @@ func allocateLines(height int, endless bool, sections []section) []int {
 				step = min(3, want) // blank line, header and one row
 			}
 			if endless || height >= step {
-				heights[i], height, turn = heights[i]+step, height-step, true
+				heights[i] += step
+				height -= step
+				turn = true
 			}
 		}
 	}
@@ -167,7 +169,10 @@ func (f Frame) summary() []styledLine {
 	lines := []styledLine{ready, f.slots(), {"records      " + countsText(t.Records) + doctorHint(t.Records), redIf(n.Counts.Quarantined > 0)}}
 	lines = append(lines,
 		styledLine{"attachments  " + countsText(t.Attachments) + fmt.Sprintf("; %s pending", output.Count(n.Counts.PendingStatus, "status update")), plain},
-		styledLine{fmt.Sprintf("background   orphans: %s; hot-plug: %s; %d awaiting cleanup", countsText(t.Orphans), countsText(t.Plugs), len(t.CleanupRetries)), redIf(len(t.CleanupRetries) > 0)},
+		styledLine{
+			fmt.Sprintf("background   orphans: %s; hot-plug: %s; %d awaiting cleanup", countsText(t.Orphans), countsText(t.Plugs), len(t.CleanupRetries)),
+			redIf(len(t.CleanupRetries) > 0),
+		},
 	)
 	if t.Driver {
 		lines = append(lines, styledLine{"devices      " + devicesText(t.Devices), plain})
@@ -191,7 +196,8 @@ func (f Frame) slots() styledLine {
 		return styledLine{"plugin slots unavailable: " + l.Fault, red}
 	}
 	bar := strings.Repeat("#", barLength(l.InUse)) + strings.Repeat(".", barLength(l.Limit-l.InUse))
-	text := fmt.Sprintf("plugin slots [%s] %d of %d in use, %d reserved for DEL; waiting: %d, DEL %d", bar, l.InUse, l.Limit, l.Kept, l.Waiting, l.WaitingUrgent)
+	text := fmt.Sprintf("plugin slots [%s] %d of %d in use, %d reserved for DEL; waiting: %d, DEL %d",
+		bar, l.InUse, l.Limit, l.Kept, l.Waiting, l.WaitingUrgent)
 	return styledLine{text, plain}
 }
 
@@ -255,7 +261,8 @@ func (f Frame) attachments() section {
 			phase += ", gone"
 		}
 		rows = append(rows, []string{
-			phase, output.Age(f.Now.Now, m.Since), output.Dash(strings.TrimPrefix(m.Namespace+"/"+m.Pod, "/")), output.Dash(m.Interface), output.Dash(m.Network),
+			phase, output.Age(f.Now.Now, m.Since), output.Dash(strings.TrimPrefix(m.Namespace+"/"+m.Pod, "/")),
+			output.Dash(m.Interface), output.Dash(m.Network),
 			output.Dash(cmp.Or(m.Plugin, m.Device)),
 		})
 	}
@@ -355,7 +362,9 @@ func Renderer(a agent, limit time.Duration, colour bool) func(ctx context.Contex
 		case err == nil:
 			f.Before, f.Now = f.Now, s
 		}
-		f.Err, f.Width, f.Height = err, width, height
+		f.Err = err
+		f.Width = width
+		f.Height = height
 		return f.Lines(), nil
 	}
 }
