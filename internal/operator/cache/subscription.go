@@ -99,7 +99,8 @@ func (s *Subscription) Close(ctx context.Context) {
 	for _, w := range s.watches {
 		// Both calls fail only for arguments that Watch did not accept.
 		_ = w.informer.RemoveEventHandler(w.handler)
-		if c.users[w.object]--; c.users[w.object] == 0 {
+		c.users[w.object]--
+		if c.users[w.object] == 0 {
 			_ = c.informers.RemoveInformer(ctx, w.object)
 		}
 	}

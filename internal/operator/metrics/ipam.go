@@ -22,7 +22,8 @@ func (m *Metrics) registerIPAM() {
 	}
 	read("weft_operator_ipam_pool_size", "Usable addresses in a range.", func(p Pool) uint64 { return p.Size })
 	read("weft_operator_ipam_pool_used", "Leased addresses in a range.", func(p Pool) uint64 { return p.Used })
-	m.reclaimed = m.registry.Counter("weft_operator_ipam_reclaimed_total", "Address leases that the operator deleted, or from which it removed a dead node's holder.", "reason")
+	m.reclaimed = m.registry.Counter("weft_operator_ipam_reclaimed_total",
+		"Address leases that the operator deleted, or from which it removed a dead node's holder.", "reason")
 }
 
 // SetPools replaces the pool metrics.

@@ -43,7 +43,9 @@ type Controller struct {
 
 // New returns a Controller without contacting the server.
 func New(cfg Config) *Controller {
-	cfg.Workers, cfg.Refresh, cfg.PollInterval = cmp.Or(cfg.Workers, 8), cmp.Or(cfg.Refresh, 5*time.Minute), cmp.Or(cfg.PollInterval, 30*time.Second)
+	cfg.Workers = cmp.Or(cfg.Workers, 8)
+	cfg.Refresh = cmp.Or(cfg.Refresh, 5*time.Minute)
+	cfg.PollInterval = cmp.Or(cfg.PollInterval, 30*time.Second)
 	c := &Controller{cfg: cfg, client: cfg.Cache.Live}
 	c.setSyncError(errors.New("waiting for the first response from the API server"))
 	return c
@@ -65,7 +67,8 @@ func (c *Controller) Start(ctx context.Context) error {
 			break
 		}
 		c.cfg.Log.InfoContext(ctx, "watching nodes", "kind", kind.String())
-		if err := c.runForKind(ctx, kind); ctx.Err() == nil {
+		err := c.runForKind(ctx, kind)
+		if ctx.Err() == nil {
 			c.setSyncError(err)
 			c.cfg.Log.WarnContext(ctx, "restarting watches", "reason", err)
 		}

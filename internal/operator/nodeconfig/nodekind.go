@@ -83,7 +83,8 @@ func (c *Controller) watchKind(ctx context.Context, is nodeKind) error {
 		case kind == is:
 			other = 0
 		default:
-			if other++; other == 2 {
+			other++
+			if other == 2 {
 				return errKindChanged
 			}
 		}

@@ -80,14 +80,16 @@ func (l *leader) emitEvents(before *clusterConfig, now v2alpha1.CiliumNetworkDri
 		}
 		return nil
 	}
-	old, conflict := is(before.Status.Conditions, v2alpha1.ConditionConflicting, metav1.ConditionTrue), is(now.Conditions, v2alpha1.ConditionConflicting, metav1.ConditionTrue)
+	old := is(before.Status.Conditions, v2alpha1.ConditionConflicting, metav1.ConditionTrue)
+	conflict := is(now.Conditions, v2alpha1.ConditionConflicting, metav1.ConditionTrue)
 	switch {
 	case conflict != nil && old == nil: // only once: the node list in the message changes often
 		l.event(before, corev1.EventTypeWarning, "Conflicting", "Assign", conflict.Message)
 	case conflict == nil && old != nil:
 		l.event(before, corev1.EventTypeNormal, "Resolved", "Assign", "no other configuration applies to the nodes that this one selects")
 	}
-	was, wrong := is(before.Status.Conditions, v2alpha1.ConditionAccepted, metav1.ConditionFalse), is(now.Conditions, v2alpha1.ConditionAccepted, metav1.ConditionFalse)
+	was := is(before.Status.Conditions, v2alpha1.ConditionAccepted, metav1.ConditionFalse)
+	wrong := is(now.Conditions, v2alpha1.ConditionAccepted, metav1.ConditionFalse)
 	switch {
 	case wrong != nil && (was == nil || was.Message != wrong.Message):
 		l.event(before, corev1.EventTypeWarning, "Invalid", "Validate", wrong.Message)

@@ -73,7 +73,11 @@ func withOwnLabel(nads []*cache.NAD, inUse map[string]bool) (own []*cache.NAD) {
 	}
 	// Within one second, the resource version keeps a new NAD from overtaking one that a pod requires.
 	slices.SortFunc(others, func(a, b *cache.NAD) int {
-		return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), len(a.ResourceVersion)-len(b.ResourceVersion), cmp.Compare(a.ResourceVersion, b.ResourceVersion))
+		return cmp.Or(
+			a.CreationTimestamp.Compare(b.CreationTimestamp.Time),
+			len(a.ResourceVersion)-len(b.ResourceVersion),
+			cmp.Compare(a.ResourceVersion, b.ResourceVersion),
+		)
 	})
 	return append(own, others[:min(len(others), max(0, maxOwnLabels-len(own)))]...)
 }
@@ -101,7 +105,8 @@ func (c *Controller) linkLabels(nodes []*cache.Node) (all []linkLabel) {
 	for value, nads := range groups {
 		for i, nad := range withOwnLabel(nads, inUse) {
 			network := nad.Namespace + "/" + nad.Name
-			if all = append(all, linkLabel{ownLabel(nad), network, value}); i == 0 {
+			all = append(all, linkLabel{ownLabel(nad), network, value})
+			if i == 0 {
 				all = append(all, linkLabel{hostlink.SharedLabel(value), network, value})
 			}
 		}
@@ -133,7 +138,8 @@ func (c *Controller) labelNodes(ctx context.Context, now time.Time) (last error)
 		}
 		if len(changes) > 0 {
 			patch, _ := json.Marshal(map[string]any{"metadata": map[string]any{"labels": changes}}) // cannot fail for strings
-			err = errors.Join(err, c.client.Patch(ctx, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node.Name}}, client.RawPatch(types.MergePatchType, patch)))
+			target := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node.Name}}
+			err = errors.Join(err, c.client.Patch(ctx, target, client.RawPatch(types.MergePatchType, patch)))
 		}
 		if err != nil {
 			delete(kept, node.Name)
@@ -185,7 +191,8 @@ func (c *Controller) retire(ctx context.Context, node *cache.Node, obsolete []st
 			changes[key] = nil
 			continue
 		}
-		if kept = append(kept, key); !values[key] && node.Labels[key] != retained {
+		kept = append(kept, key)
+		if !values[key] && node.Labels[key] != retained {
 			changes[key] = new(retained)
 		}
 	}

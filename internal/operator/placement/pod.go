@@ -41,11 +41,13 @@ func place(pod *corev1.Pod, nads []network) (warnings []string) {
 	devices := map[corev1.ResourceName]int64{}
 	for _, nad := range nads {
 		ignore := func(annotation, why string) {
-			warnings = append(warnings, fmt.Sprintf("NetworkAttachmentDefinition %s/%s: annotation %s: is ignored, because %s", nad.Namespace, nad.Name, annotation, why))
+			warnings = append(warnings, fmt.Sprintf("NetworkAttachmentDefinition %s/%s: annotation %s: is ignored, because %s",
+				nad.Namespace, nad.Name, annotation, why))
 		}
 		// The kubelet would reject a pod that names its node, and a controller would recreate it at once.
 		if nad.label != "" && pod.Spec.NodeName == "" {
-			if requireLabel(pod, nad.label); nad.retained {
+			requireLabel(pod, nad.label)
+			if nad.retained {
 				avoidRetained(pod.Spec.Affinity.NodeAffinity, nad.label)
 			}
 		}

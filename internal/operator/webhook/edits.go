@@ -46,7 +46,8 @@ func hazardOf(before, now string) (hazard, bool) {
 	switch {
 	case is != nil && is.Type == ipam.Type && (was == nil || was.Type != ipam.Type):
 		return hazard{
-			"ipam.type", `running pods have addresses in the range, which new pods can get until the agents have leased them; check "weft get addresses -A", and restart those without a lease`,
+			"ipam.type", `running pods have addresses in the range, which new pods can get until the agents have leased them; ` +
+				`check "weft get addresses -A", and restart those without a lease`,
 			func(a netip.Addr) bool {
 				return is.Path != "" || slices.ContainsFunc(is.Ranges, func(r ipam.Range) bool { return r.Contains(a) })
 			},

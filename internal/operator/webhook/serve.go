@@ -57,7 +57,8 @@ func (h handler) Handle(ctx context.Context, req admission.Request) admission.Re
 		return admission.Errored(http.StatusBadRequest, err)
 	case len(v.Errors) > 0:
 		h.m.Reviewed(kind, "denied")
-		h.log.InfoContext(ctx, "rejected invalid object", "kind", kind, "namespace", req.Namespace, "name", req.Name, "dry_run", req.DryRun != nil && *req.DryRun, "faults", len(v.Errors))
+		h.log.InfoContext(ctx, "rejected invalid object", "kind", kind, "namespace", req.Namespace,
+			"name", req.Name, "dry_run", req.DryRun != nil && *req.DryRun, "faults", len(v.Errors))
 		r := admission.Denied(errtext.Truncate(strings.Join(v.Errors, "; "), maxAnswer, ""))
 		r.Result.Code, r.Result.Reason = http.StatusUnprocessableEntity, metav1.StatusReasonInvalid
 		r.Warnings = v.Warnings[:min(len(v.Warnings), maxWarnings)] // they may explain the errors

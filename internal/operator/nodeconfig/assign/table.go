@@ -217,7 +217,8 @@ func (c *config) wants(n *node) bool {
 func (t *Table) reselect(n *node) {
 	changed := false
 	for _, c := range t.order {
-		changed = t.selects(c, n, c.wants(n)) || changed
+		toggled := t.selects(c, n, c.wants(n))
+		changed = changed || toggled
 	}
 	if changed {
 		t.updateConflicts()
