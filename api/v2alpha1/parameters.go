@@ -80,15 +80,21 @@ func parameters() []parameter {
 
 // replacement explains what to use for a key of Cilium's driver or of sriov-cni, or returns "".
 func replacement(key string) string {
-	advice := map[string]string{
-		"ippool":        "use ipamNetwork, which names a NetworkAttachmentDefinition with the address range",
-		"networkconfig": "use ipamNetwork for the addresses and routes, and vlan, interfaceSysctlIPv4 and interfaceSysctlIPv6 for the rest",
-		"rxqueue":       "a pod cannot share a NIC's queues; claim a VF or a whole NIC",
-		"linkstate":     "use linkState",
-		"mintxrate":     "use minTxRate",
-		"maxtxrate":     "use maxTxRate",
-	}[strings.NewReplacer("-", "", "_", "").Replace(strings.ToLower(key))]
-	if advice == "" {
+	var advice string
+	switch strings.NewReplacer("-", "", "_", "").Replace(strings.ToLower(key)) {
+	case "ippool":
+		advice = "use ipamNetwork, which names a NetworkAttachmentDefinition with the address range"
+	case "networkconfig":
+		advice = "use ipamNetwork for the addresses and routes, and vlan, interfaceSysctlIPv4 and interfaceSysctlIPv6 for the rest"
+	case "rxqueue":
+		advice = "a pod cannot share a NIC's queues; claim a VF or a whole NIC"
+	case "linkstate":
+		advice = "use linkState"
+	case "mintxrate":
+		advice = "use minTxRate"
+	case "maxtxrate":
+		advice = "use maxTxRate"
+	default:
 		return ""
 	}
 	return "not supported; " + advice
@@ -106,8 +112,11 @@ func parseChoice(values ...string) func([]byte) (string, error) {
 }
 
 func parseSwitch(raw []byte) (Switch, error) {
-	if s, ok := map[string]Switch{"true": On, "false": Off}[string(raw)]; ok {
-		return s, nil
+	switch string(raw) {
+	case "true":
+		return On, nil
+	case "false":
+		return Off, nil
 	}
 	s, err := parseChoice(string(On), string(Off))(raw)
 	return Switch(s), err

@@ -227,7 +227,8 @@ func subdomain(at *field.Path, name string, limit int) field.ErrorList {
 		return field.ErrorList{field.Invalid(at, name, fmt.Sprintf("is %d bytes, the limit is %d", len(name), limit))}
 	}
 	if len(validation.IsDNS1123Subdomain(name)) > 0 {
-		return field.ErrorList{field.Invalid(at, name, "must be a lower-case DNS subdomain: dot-separated labels of a-z, 0-9 and hyphens that start and end with a letter or digit")}
+		const want = "must be a lower-case DNS subdomain: dot-separated labels of a-z, 0-9 and hyphens that start and end with a letter or digit"
+		return field.ErrorList{field.Invalid(at, name, want)}
 	}
 	return nil
 }

@@ -4,7 +4,6 @@
 package journal
 
 import (
-	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -27,7 +26,12 @@ const (
 func BootID() string { return readID(bootIDPath) }
 
 // InitBootID returns the boot ID that PID 1 sees or, without access to that process, BootID.
-func InitBootID() string { return cmp.Or(readID("/proc/1/root"+bootIDPath), BootID()) }
+func InitBootID() string {
+	if id := readID("/proc/1/root" + bootIDPath); id != "" {
+		return id
+	}
+	return BootID()
+}
 
 // ShareBootID writes the boot ID into dir if it is not the kernel's.
 func ShareBootID(dir string) error {

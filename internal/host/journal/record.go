@@ -150,12 +150,16 @@ func (r *Record) closeFiles() error {
 	if r.write != nil {
 		err = errors.Join(err, r.write.Close())
 	}
-	r.lock, r.write, r.gone = nil, nil, true
+	r.lock = nil
+	r.write = nil
+	r.gone = true
 	return err
 }
 
 func (r *Record) complete(in Intent) Intent {
-	in.Version, in.Kind, in.Key = Version, r.store.kind, r.key
+	in.Version = Version
+	in.Kind = r.store.kind
+	in.Key = r.key
 	if in.Boot == "" {
 		in.Boot = BootID()
 	}
@@ -233,7 +237,9 @@ func (r *Record) replace(content []byte, sync durable) error {
 	}
 	// Closing the old lock now does no harm: its file no longer has the name.
 	_ = r.closeFiles()
-	r.lock, r.write, r.gone = lock, write, false
+	r.lock = lock
+	r.write = write
+	r.gone = false
 	r.size, r.dirty = int64(len(content)), false
 	if sync.directory {
 		if err := r.store.open.Sync(); err != nil {

@@ -79,7 +79,9 @@ const maxOutput = 1 << 20
 // exit wraps an *exec.ExitError.
 func (p Place) Run(ctx context.Context, argv, env []string, stdin []byte) (stdout, stderr []byte, err error) {
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
-	cmd.Env, cmd.Stdin, cmd.WaitDelay = env, bytes.NewReader(stdin), waitDelay
+	cmd.Env = env
+	cmd.Stdin = bytes.NewReader(stdin)
+	cmd.WaitDelay = waitDelay
 	if p.Lock != nil {
 		cmd.ExtraFiles = []*os.File{p.Lock}
 	}

@@ -120,7 +120,8 @@ func (c *Client) OfNode(ctx context.Context) ([]*resourceapi.ResourceClaim, map[
 				wanted[types.NamespacedName{Namespace: pod.Namespace, Name: name}] = true
 			}
 		}
-		if options.Continue = list.Continue; options.Continue == "" {
+		options.Continue = list.Continue
+		if options.Continue == "" {
 			break
 		}
 	}
@@ -195,7 +196,8 @@ func (c *Client) ForeignAllocations(ctx context.Context, driver string) (
 				}
 			}
 		}
-		if options.Continue = list.Continue; options.Continue == "" {
+		options.Continue = list.Continue
+		if options.Continue == "" {
 			break
 		}
 	}

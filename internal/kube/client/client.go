@@ -118,7 +118,9 @@ func (c *Client) Error(verb, object string, err error) error {
 		return nil
 	}
 	e := convert(err)
-	e.Verb, e.Object, e.Server = verb, object, c.conn.Host
+	e.Verb = verb
+	e.Object = object
+	e.Server = c.conn.Host
 	return e
 }
 

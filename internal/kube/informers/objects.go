@@ -215,7 +215,9 @@ func (t trimmer) shrink(row *NAD) *NAD {
 		return row
 	}
 	small := *row
-	small.Large, small.Config, small.Annotations = row.size(), "", pick(row.Annotations, resourceName, hostLink)
+	small.Large = row.size()
+	small.Config = ""
+	small.Annotations = pick(row.Annotations, resourceName, hostLink)
 	if small.size() > maxResource {
 		small.Annotations = nil
 	}

@@ -63,7 +63,8 @@ func (s *Server) fault(r Request) Fault {
 		if f.Verb != "" && f.Verb != r.Verb || f.Resource != "" && f.Resource != r.Resource || f.Name != "" && f.Name != r.Name {
 			continue
 		}
-		if f.seen++; f.seen <= f.Skip || f.Times > 0 && f.seen > f.Skip+f.Times {
+		f.seen++
+		if f.seen <= f.Skip || f.Times > 0 && f.seen > f.Skip+f.Times {
 			continue
 		}
 		return f.Fault

@@ -133,7 +133,8 @@ func (f *Follower) write(ctx context.Context, of *v2alpha1.CiliumNetworkDriverNo
 	f.mu.Lock()
 	f.noConditions = true
 	f.mu.Unlock()
-	f.cfg.Log.InfoContext(ctx, "the installed CRD has no status.conditions; reporting conditions as events only", "resource", v2alpha1.NodeConfigResource+"."+v2alpha1.Group)
+	f.cfg.Log.InfoContext(ctx, "the installed CRD has no status.conditions; reporting conditions as events only",
+		"resource", v2alpha1.NodeConfigResource+"."+v2alpha1.Group)
 	return false, nil
 }
 

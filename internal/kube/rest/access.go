@@ -34,7 +34,9 @@ func (c *Client) Allowed(ctx context.Context, a Access, user string, groups ...s
 		"verb": a.Verb, "group": a.Group, "resource": a.Resource, "subresource": a.Subresource,
 	}}
 	if user != "" {
-		kind, spec["user"], spec["groups"] = "SubjectAccessReview", user, groups
+		kind = "SubjectAccessReview"
+		spec["user"] = user
+		spec["groups"] = groups
 	}
 	r := call{
 		verb: "create", object: kind + " of " + a.String(), method: http.MethodPost, contentType: "application/json",

@@ -58,7 +58,9 @@ func (e *Event) Name() string {
 // CreateEvent creates an event without retries. An event that already exists is not an error.
 func (c *Client) CreateEvent(ctx context.Context, e *Event) error {
 	const maxMessage = 1 << 10
-	namespace, name, at := cmp.Or(e.About.Namespace, "default"), e.Name(), e.Time.UTC().Format(time.RFC3339)
+	namespace := cmp.Or(e.About.Namespace, "default")
+	name := e.Name()
+	at := e.Time.UTC().Format(time.RFC3339)
 	err := c.Do(ctx, Request{Method: http.MethodPost, Resource: Events(), Namespace: namespace, Name: name, Body: map[string]any{
 		"apiVersion": "v1", "kind": "Event",
 		"metadata":       map[string]any{"namespace": namespace, "name": name, "annotations": e.Detail.Annotations()},

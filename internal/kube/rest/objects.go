@@ -43,7 +43,9 @@ func (o *Object) UnmarshalJSON(b []byte) error {
 	if head.Metadata == nil {
 		return fmt.Errorf("object has no metadata")
 	}
-	o.Kind, o.Meta, o.Raw = head.Kind, *head.Metadata, append(json.RawMessage(nil), b...)
+	o.Kind = head.Kind
+	o.Meta = *head.Metadata
+	o.Raw = append(json.RawMessage(nil), b...)
 	return nil
 }
 

@@ -81,7 +81,8 @@ func (r *Remover) remove(ctx context.Context) error {
 	}
 	var ops []rest.Op
 	for i, t := range slices.Backward(*taints) {
-		if path := rest.Pointer("spec", "taints", strconv.Itoa(i)); t.Key == r.key {
+		if t.Key == r.key {
+			path := rest.Pointer("spec", "taints", strconv.Itoa(i))
 			ops = append(ops, rest.Op{Op: "test", Path: path + "/key", Value: r.key}, rest.Op{Op: "remove", Path: path})
 		}
 	}
