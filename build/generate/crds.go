@@ -30,7 +30,8 @@ func crds(ctx context.Context) (map[string][]byte, error) {
 	}
 	defer os.RemoveAll(tmp) //nolint:errcheck // leftover temporary files are harmless
 	gen := filepath.Join(tmp, "controller-gen")
-	if err := runTool(ctx, "go", "build", "-C", "build/crds", "-mod=readonly", "-buildvcs=false", "-trimpath", "-o", gen, "sigs.k8s.io/controller-tools/cmd/controller-gen"); err != nil {
+	const tool = "sigs.k8s.io/controller-tools/cmd/controller-gen"
+	if err := runTool(ctx, "go", "build", "-C", "build/crds", "-mod=readonly", "-buildvcs=false", "-trimpath", "-o", gen, tool); err != nil {
 		return nil, err
 	}
 	files := map[string][]byte{}
@@ -53,7 +54,8 @@ func crds(ctx context.Context) (map[string][]byte, error) {
 				files[filepath.Join(apiDir, deepcopy)] = data
 			} else { // group_plural.yaml
 				_, plural, _ := strings.Cut(e.Name(), "_")
-				files[filepath.Join("deploy", component[plural], "crd-"+plural)] = append(fmt.Appendf(nil, crdIntro, apiDir), bytes.TrimPrefix(data, []byte("---\n"))...)
+				target := filepath.Join("deploy", component[plural], "crd-"+plural)
+				files[target] = append(fmt.Appendf(nil, crdIntro, apiDir), bytes.TrimPrefix(data, []byte("---\n"))...)
 			}
 		}
 	}

@@ -29,7 +29,10 @@ func chartKeys() map[string]string {
 		"cni.orphanCleanup":        "`upkeep.orphanCleanup`, off by default",
 		"cni.startupTaint":         "`startupTaint.key`, with `startupTaint.enabled`",
 	}
-	for _, same := range []string{"networkDriver.enabled", "policy.enabled", "vmi.mode", "vmi.observedAddresses", "ipam.enabled", "ipam.order", "ipam.probe", "ipam.takeOverWhereabouts"} {
+	for _, same := range []string{
+		"networkDriver.enabled", "policy.enabled", "vmi.mode", "vmi.observedAddresses", "ipam.enabled", "ipam.order",
+		"ipam.probe", "ipam.takeOverWhereabouts",
+	} {
 		keys[same] = "`" + same + "`"
 	}
 	for _, fixed := range []string{

@@ -70,7 +70,8 @@ func (c *cluster) addPod(namespace, name string, labels map[string]string) {
 	p := &pod{Namespace: namespace, Name: name, Labels: labels, IP: netip.AddrFrom4([4]byte{192, 168, c.created % 2, 9 * c.created})}
 	for _, number := range []int32{80, 81} {
 		for _, protocol := range []corev1.Protocol{corev1.ProtocolTCP, corev1.ProtocolUDP, corev1.ProtocolSCTP} {
-			p.Ports = append(p.Ports, corev1.ContainerPort{Name: strings.ToLower(fmt.Sprint("serve-", number, "-", protocol)), ContainerPort: number, Protocol: protocol})
+			portName := strings.ToLower(fmt.Sprint("serve-", number, "-", protocol))
+			p.Ports = append(p.Ports, corev1.ContainerPort{Name: portName, ContainerPort: number, Protocol: protocol})
 		}
 	}
 	c.Pods = append(c.Pods, p)
@@ -111,12 +112,18 @@ func (c *cluster) apply(a *generator.Action) {
 func (c *cluster) probes() (all []probe) {
 	oracle := matcher.BuildNetworkPolicies(true, slices.Collect(maps.Values(c.policies)))
 	peer := func(p *pod) *matcher.TrafficPeer {
-		return &matcher.TrafficPeer{IP: p.IP.String(), Internal: &matcher.InternalPeer{PodLabels: p.Labels, Namespace: p.Namespace, NamespaceLabels: c.Namespaces[p.Namespace]}}
+		return &matcher.TrafficPeer{
+			IP:       p.IP.String(),
+			Internal: &matcher.InternalPeer{PodLabels: p.Labels, Namespace: p.Namespace, NamespaceLabels: c.Namespaces[p.Namespace]},
+		}
 	}
 	for i, from := range c.Pods {
 		for j, to := range c.Pods {
 			for _, port := range to.Ports {
-				traffic := &matcher.Traffic{Source: peer(from), Destination: peer(to), ResolvedPort: int(port.ContainerPort), ResolvedPortName: port.Name, Protocol: port.Protocol}
+				traffic := &matcher.Traffic{
+					Source: peer(from), Destination: peer(to), ResolvedPort: int(port.ContainerPort),
+					ResolvedPortName: port.Name, Protocol: port.Protocol,
+				}
 				if i != j {
 					all = append(all, probe{i, j, strings.ToLower(string(port.Protocol)), port.ContainerPort, oracle.IsTrafficAllowed(traffic).IsAllowed()})
 				}
@@ -130,7 +137,9 @@ func (c *cluster) probes() (all []probe) {
 func (c *cluster) multiPolicies() (all []*networkingv1.NetworkPolicy) {
 	for _, name := range slices.Sorted(maps.Keys(c.policies)) {
 		p := c.policies[name].DeepCopy()
-		p.APIVersion, p.Kind, p.Annotations = "k8s.cni.cncf.io/v1beta1", "MultiNetworkPolicy", map[string]string{"k8s.v1.cni.cncf.io/policy-for": network}
+		p.APIVersion = "k8s.cni.cncf.io/v1beta1"
+		p.Kind = "MultiNetworkPolicy"
+		p.Annotations = map[string]string{"k8s.v1.cni.cncf.io/policy-for": network}
 		all = append(all, p)
 	}
 	return all

@@ -122,7 +122,12 @@ func run() (status int, err error) {
 		return 0, err
 	}
 	status, child, err := c.perform(command, e)
-	e.Stdin, e.Env, e.FDs, e.End, e.Child, e.T = "", nil, nil, true, child, time.Now().UnixNano()
+	e.Stdin = ""
+	e.Env = nil
+	e.FDs = nil
+	e.End = true
+	e.Child = child
+	e.T = time.Now().UnixNano()
 	if err := e.write(c.Log); err != nil {
 		return 0, err
 	}

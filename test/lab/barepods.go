@@ -119,7 +119,9 @@ func (r *pluginRunner) ExecPlugin(ctx context.Context, plugin string, stdin []by
 	cmd := exec.CommandContext(ctx, plugin)
 	cmd.Env = append(slices.DeleteFunc(env, func(v string) bool { return !strings.HasPrefix(v, "CNI_") }), environment()...)
 	var stdout, stderr bytes.Buffer
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(stdin), &stdout, &stderr
+	cmd.Stdin = bytes.NewReader(stdin)
+	cmd.Stdout = &stdout
+	cmd.Stderr = &stderr
 	if err := r.node.StartCommand(cmd); err != nil {
 		return nil, err
 	}

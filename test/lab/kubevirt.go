@@ -79,7 +79,10 @@ func (k *KubeVirt) install(ctx context.Context) error {
 		{"", []string{"wait", "--for=condition=Established", "--timeout=2m", "crd", "--all"}},
 		{kubeVirtConfig, []string{"create", "--validate=false", "--filename=-"}},
 		// KubeVirt ignores a configuration that virt-operator has not yet given a phase.
-		{kubeVirtConfig, []string{"patch", "--filename=-", "--subresource=status", "--type=merge", `--patch={"status":{"phase":"Deployed","defaultArchitecture":"amd64"}}`}},
+		{kubeVirtConfig, []string{
+			"patch", "--filename=-", "--subresource=status", "--type=merge",
+			`--patch={"status":{"phase":"Deployed","defaultArchitecture":"amd64"}}`,
+		}},
 		{"", []string{"patch", "configmap", "extension-apiserver-authentication", "--namespace=kube-system", "--type=merge", "--patch=" + requestCA}},
 	} {
 		if _, err := k.cp.Kubectl(ctx, c.input, c.args...); err != nil {

@@ -76,7 +76,8 @@ func (k *KubeVirt) AddHandler(ctx context.Context, n *Node) error {
 	if err != nil {
 		return err
 	}
-	_, err = k.cp.Kubectl(ctx, "", "wait", "node/"+n.Name, "--timeout="+readyTimeout.String(), `--for=jsonpath={.metadata.labels.kubevirt\.io/schedulable}=true`)
+	_, err = k.cp.Kubectl(ctx, "", "wait", "node/"+n.Name, "--timeout="+readyTimeout.String(),
+		`--for=jsonpath={.metadata.labels.kubevirt\.io/schedulable}=true`)
 	if err != nil {
 		return fmt.Errorf("%w\n%s", err, tail(filepath.Join(n.Logs, VirtHandler+".log")))
 	}

@@ -120,7 +120,10 @@ func (w *workspace) remove(keepLogs bool) (logs string, err error) {
 // archiveLogs moves a lab's logs to <cache>/logs and prunes the oldest there.
 func archiveLogs(cache, dir string) string {
 	logs := filepath.Join(cache, "logs", filepath.Base(dir))
-	if os.MkdirAll(filepath.Dir(logs), 0o755) != nil || os.Rename(filepath.Join(dir, "log"), logs) != nil {
+	if err := os.MkdirAll(filepath.Dir(logs), 0o755); err != nil {
+		return ""
+	}
+	if err := os.Rename(filepath.Join(dir, "log"), logs); err != nil {
 		return ""
 	}
 	now := time.Now()

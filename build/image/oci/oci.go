@@ -156,7 +156,9 @@ func (f File) writeTo(layer *tar.Writer) error {
 	h := header(f.Name, 0, 0o755)
 	switch {
 	case f.Link != "":
-		h.Typeflag, h.Linkname, h.Mode = tar.TypeSymlink, f.Link, 0o777
+		h.Typeflag = tar.TypeSymlink
+		h.Linkname = f.Link
+		h.Mode = 0o777
 		return layer.WriteHeader(h)
 	case f.Source == "":
 		h.Typeflag, h.Name = tar.TypeDir, f.Name+"/"

@@ -260,7 +260,10 @@ func (t *tracer) syscall(id int) error {
 // entered counts a call and injects the kill or error.
 func (t *tracer) entered(id int, info syscallInfo) error {
 	c, ok := counted[info.Number]
-	if !ok || t.out.Killed || c.only != nil && !c.only(info.Args) || t.readsProc(id, info) {
+	if !ok || t.out.Killed || c.only != nil && !c.only(info.Args) {
+		return nil
+	}
+	if t.readsProc(id, info) {
 		return nil
 	}
 	if t.stall != nil {

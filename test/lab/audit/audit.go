@@ -217,7 +217,8 @@ func (s Snapshot) checkLeases(all []attachment) (errs []error) {
 	for _, lease := range s.Leases {
 		l := lease.Spec
 		for _, h := range l.Holders {
-			if !slices.ContainsFunc(all, func(a attachment) bool { return a.is(h) && slices.Contains(a.Addresses, l.Address) }) && !s.awaitsRepair(h, l.Address) {
+			has := func(a attachment) bool { return a.is(h) && slices.Contains(a.Addresses, l.Address) }
+			if !slices.ContainsFunc(all, has) && !s.awaitsRepair(h, l.Address) {
 				errs = append(errs, fmt.Errorf("%s is leased to %s/%s on %s, which does not have it", l.Address, h.Pod.Name, h.Interface, h.Node))
 			}
 		}

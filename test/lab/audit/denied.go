@@ -34,7 +34,9 @@ func (d *Denials) Check(sandboxes []Sandbox, subnets []netip.Prefix, port uint16
 				if m.subnet < 0 {
 					continue
 				}
-				if m.conn, m.sender = listenUDP(s.Path, a, port), listenUDP(s.Path, a, 0); m.conn != nil && m.sender != nil {
+				m.conn = listenUDP(s.Path, a, port)
+				m.sender = listenUDP(s.Path, a, 0)
+				if m.conn != nil && m.sender != nil {
 					members = append(members, m)
 				}
 				defer closeAll(m.conn, m.sender)

@@ -81,7 +81,10 @@ func (s *Sandbox) readLinks() error {
 
 func canBind(address netip.Addr) bool {
 	conn, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(address, 0)))
-	return err == nil && conn.Close() == nil
+	if err != nil {
+		return false
+	}
+	return conn.Close() == nil
 }
 
 // inNamespace runs f in a network namespace.

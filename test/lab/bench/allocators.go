@@ -110,7 +110,9 @@ func (f *fleet) fill(ctx context.Context, subnet string, leases int, order strin
 	if r, err = config.Request(nil, nil); err != nil {
 		return r, 0, err
 	}
-	r.Network, r.CNIName, r.Interface = namespace+"/other", "other", "net1"
+	r.Network = namespace + "/other"
+	r.CNIName = "other"
+	r.Interface = "net1"
 	f.take(1)
 	for i := 0; i < leases && err == nil; i += 1024 {
 		_, _, err = f.store.Block(ctx, "", ipam.Set(r.Ranges[0].Usable).At(uint64(i)))

@@ -122,7 +122,8 @@ func (b *bench) burst(ctx context.Context) error {
 		for _, n := range nodes {
 			peak := n.sampleRSS(ctx)
 			_, err := cycle(n)
-			if total.Values[n.column] = peak(); err != nil {
+			total.Values[n.column] = peak()
+			if err != nil {
 				return fmt.Errorf("%s: %w", n.column, err)
 			}
 			n.retries.Store(0)

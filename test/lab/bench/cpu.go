@@ -127,7 +127,9 @@ func (n *node) account(cmd *exec.Cmd) {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.calls.CNI, n.calls.Plugins, n.errCalls = n.calls.CNI+own, n.calls.Plugins+plugins, errors.Join(n.errCalls, err)
+	n.calls.CNI += own
+	n.calls.Plugins += plugins
+	n.errCalls = errors.Join(n.errCalls, err)
 }
 
 // used returns the CPU time of the node and of the control plane so far.

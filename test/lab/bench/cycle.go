@@ -135,7 +135,8 @@ func each[T any](ctx context.Context, items []T, width int, f func(context.Conte
 			<-slots
 			mu.Lock()
 			defer mu.Unlock()
-			if first = cmp.Or(first, err); err == nil {
+			first = cmp.Or(first, err)
+			if err == nil {
 				t.calls = append(t.calls, time.Since(issued))
 			}
 		})

@@ -110,7 +110,9 @@ func (n *node) start(ctx context.Context) error {
 			return err
 		}
 		running, cancel := context.WithCancel(ctx)
-		n.daemon, n.exited, ctx = cmd.Process, running.Done(), running
+		n.daemon = cmd.Process
+		n.exited = running.Done()
+		ctx = running
 		go func() {
 			cmd.Wait()
 			cancel()

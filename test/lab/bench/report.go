@@ -71,7 +71,9 @@ func (r *report) save(dir string) error {
 		}
 		rows, fields.Load = append(rows, measured.Rows...), max(fields.Load, measured.Load)
 	}
-	fields.Host, fields.Table, fields.CPU = r.Host, table(rows), cpuTable(r.Parts["burst"].CPU)
+	fields.Host = r.Host
+	fields.Table = table(rows)
+	fields.CPU = cpuTable(r.Parts["burst"].CPU)
 	var page strings.Builder
 	stored, err := json.MarshalIndent(r, "", "  ")
 	if err := errors.Join(err, template.Must(template.New("").Parse(pageTemplate)).Execute(&page, fields), os.MkdirAll(dir, 0o755)); err != nil {

@@ -119,7 +119,9 @@ func New(name string, log *os.File, listeners ...*net.TCPListener) (*Box, error)
 	cmd.Args = []string{initName, name}
 	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
 	cmd.Dir = "/"
-	cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = log, log, files
+	cmd.Stdout = log
+	cmd.Stderr = log
+	cmd.ExtraFiles = files
 	cmd.SysProcAttr = namespaces()
 	if err := cmd.Start(); err != nil {
 		ours.Close()

@@ -33,7 +33,9 @@ func main() {
 		K8sServiceHost: "127.0.0.1", K8sServicePort: "1", SkipTLSVerify: true, KubeconfigMode: 0o600,
 	}
 	if len(a) > 4 {
-		cfg.AmbientEnabled, cfg.IstioOwnedCNIConfig, cfg.IstioOwnedCNIConfigFilename = true, true, a[4]
+		cfg.AmbientEnabled = true
+		cfg.IstioOwnedCNIConfig = true
+		cfg.IstioOwnedCNIConfigFilename = a[4]
 	}
 	if err := run(cfg); err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -50,7 +52,11 @@ func run(cfg *config.InstallConfig) error {
 		was := false
 		for range time.Tick(20 * time.Millisecond) {
 			if is := ready.Load().(bool); is != was {
-				fmt.Fprintln(os.Stdout, map[bool]string{true: "ready", false: "unready"}[is])
+				state := "unready"
+				if is {
+					state = "ready"
+				}
+				fmt.Fprintln(os.Stdout, state)
 				was = is
 			}
 		}

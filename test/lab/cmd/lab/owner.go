@@ -69,7 +69,9 @@ func up(ctx context.Context, nodes int) error {
 	}
 	defer progress.Close()
 	owner := exec.Command("/proc/self/exe", ownerCommand, "--nodes="+strconv.Itoa(nodes))
-	owner.Stdout, owner.Stderr, owner.ExtraFiles = log, log, []*os.File{theirs}
+	owner.Stdout = log
+	owner.Stderr = log
+	owner.ExtraFiles = []*os.File{theirs}
 	owner.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := owner.Start(); err != nil {
 		return err
@@ -250,7 +252,9 @@ func execute(ctx context.Context, node string, args []string) error {
 		return fmt.Errorf("exec: unknown node %s", node)
 	}
 	cmd := lab.CommandIn(ctx, args...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
+	cmd.Stdin = os.Stdin
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
 	if err := lab.StartIn(pid, cmd); err != nil {
 		return err
 	}
@@ -264,6 +268,8 @@ func kubectl(ctx context.Context, args []string) error {
 	}
 	cmd := exec.CommandContext(ctx, s.Kubectl[0], append(s.Kubectl[1:], args...)...)
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+s.Kubeconfig)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
+	cmd.Stdin = os.Stdin
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
 	return cmd.Run()
 }

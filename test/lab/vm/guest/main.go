@@ -181,7 +181,9 @@ func run(o bootconfig.Config) (status int) {
 		cmd := exec.Command(args[0], args[1:]...)
 		cmd.Env = append([]string{"PATH=" + path, "HOME=/tmp", "TMPDIR=/tmp"}, o.Env...)
 		cmd.Dir = "/test"
-		cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
+		cmd.Stdin = os.Stdin
+		cmd.Stdout = os.Stdout
+		cmd.Stderr = os.Stderr
 		got := 127
 		if err := cmd.Start(); err != nil {
 			fmt.Println("vm:", err)
