@@ -45,13 +45,8 @@ func (ex *examination) readAddresses(ctx context.Context, what string, leases bo
 	if leases {
 		list.AddLeases(ctx, ex.api)
 	}
-	if len(list.Unseen) > 0 {
-		var parts []string
-		for _, text := range list.Unseen {
-			part, _, _ := strings.Cut(text, ": ") // the rest is a request's error
-			parts = append(parts, part)
-		}
-		ex.Unseen = append(ex.Unseen, strings.Join(parts, ", ")+"; a cluster administrator sees them with weft get addresses -A")
+	if skipped := list.Skipped(); len(skipped) > 0 {
+		ex.Unseen = append(ex.Unseen, strings.Join(skipped, ", ")+"; a cluster administrator sees them with weft get addresses -A")
 	}
 	return list.Addresses
 }

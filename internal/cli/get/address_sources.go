@@ -64,7 +64,7 @@ func (l *AddressList) addPod(pod *corev1.Pod) {
 	}
 	entries, err := netstatus.Parse(pod.Annotations)
 	if err != nil {
-		l.Unseen = append(l.Unseen, fmt.Sprintf("secondary addresses of pod %s/%s: its network-status annotation is invalid", pod.Namespace, pod.Name))
+		l.skip(fmt.Sprintf("secondary addresses of pod %s/%s", pod.Namespace, pod.Name), "its network-status annotation is invalid")
 	}
 	if !slices.ContainsFunc(entries, func(e netstatus.Entry) bool { return e.Default }) { // started before Weft
 		for _, ip := range pod.Status.PodIPs {

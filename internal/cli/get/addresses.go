@@ -33,7 +33,20 @@ type AddressList struct {
 	Addresses []Address `json:"addresses"`
 	Unseen    []string  `json:"unseen"`
 
-	expectLeases bool // a network uses weft-ipam
+	skipped      []string // the entries of Unseen, without their reasons
+	expectLeases bool     // a network uses weft-ipam
+}
+
+// Skipped returns what the list lacks. Unseen also says why.
+func (l *AddressList) Skipped() []string { return l.skipped }
+
+// skip records that the list lacks something. The reason may be empty.
+func (l *AddressList) skip(what, why string) {
+	l.skipped = append(l.skipped, what)
+	if why != "" {
+		what += ": " + why
+	}
+	l.Unseen = append(l.Unseen, what)
 }
 
 // An Address is one IP address of an interface, or an interface that has only a MAC.
@@ -126,7 +139,7 @@ func VisibleAddresses(ctx context.Context, api rest.Finder, namespace string) (*
 		return nil, fmt.Errorf("%w; use -n to search one namespace", err)
 	}
 	if l, err = Addresses(ctx, api, namespace); err == nil {
-		l.Unseen = append(l.Unseen, "duplicates in other namespaces (listing their pods is forbidden)")
+		l.skip("duplicates in other namespaces (listing their pods is forbidden)", "")
 	}
 	return l, err
 }
@@ -141,7 +154,7 @@ func Addresses(ctx context.Context, api rest.Finder, namespace string) (*Address
 	}
 	optional := func(what string, err error) {
 		if err != nil && !cluster.NotServed(err) {
-			l.Unseen = append(l.Unseen, what+": "+err.Error())
+			l.skip(what, err.Error())
 		}
 	}
 	for i := range pods {

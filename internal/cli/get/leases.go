@@ -100,7 +100,7 @@ func (l *AddressList) byPod() map[podAddress][]int {
 func (l *AddressList) addLeases(ctx context.Context, api rest.Finder) {
 	leases, err := listLeases(ctx, api)
 	if err != nil && l.expectLeases && !cluster.NotServed(err) {
-		l.Unseen = append(l.Unseen, "address leases: "+err.Error())
+		l.skip("address leases", err.Error())
 	}
 	reported := l.byPod()
 	objects := lease.Snapshot(cluster.Selection{API: api}.List)
@@ -130,7 +130,7 @@ func (l *AddressList) addLeases(ctx context.Context, api rest.Finder) {
 		}
 	}
 	if unexplained != nil {
-		l.Unseen = append(l.Unseen, "why leases are held: "+unexplained.Error())
+		l.skip("why leases are held", unexplained.Error())
 	}
 	l.explainRemoval(ctx, api, ended)
 	l.sort()
