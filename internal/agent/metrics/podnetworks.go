@@ -4,8 +4,7 @@
 package metrics
 
 import (
-	"encoding/json"
-
+	"github.com/weftnet/weft/internal/cni/netstatus"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/kube/informers"
 	"github.com/weftnet/weft/internal/prom"
@@ -22,8 +21,8 @@ const maxLabel = 512
 func (m *Metrics) PodNetworks(pods func() []*informers.Pod) {
 	m.registry.Read("pod_network_name_info", "Always 0; the labels name the network of each pod interface.", func(emit prom.Emit) {
 		for _, pod := range pods() {
-			var entries []struct{ Name, Interface string }
-			if json.Unmarshal([]byte(pod.Annotations[plan.StatusAnnotation]), &entries) != nil {
+			entries, err := netstatus.Parse(pod.Annotations)
+			if err != nil {
 				continue
 			}
 			seen := map[string]bool{"": true}

@@ -16,6 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/cni/netstatus"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/kube/rest"
@@ -160,19 +161,15 @@ func overlap(a, b *ipam.Config) bool {
 func affectedPods(ctx context.Context, api *rest.Client, network string, affects func(netip.Addr) bool) (pods []string, _ error) {
 	running := rest.Query{Resource: rest.Pods(), Fields: "status.phase!=Succeeded,status.phase!=Failed", MetadataOnly: true}
 	_, err := rest.Each(ctx, api, running, func(pod struct{ Metadata rest.Meta }) {
-		if m := pod.Metadata; slices.ContainsFunc(reportedAddresses(m.Annotations[plan.StatusAnnotation], network), affects) {
+		if m := pod.Metadata; slices.ContainsFunc(reportedAddresses(m.Annotations, network), affects) {
 			pods = append(pods, m.Namespace+"/"+m.Name)
 		}
 	})
 	return pods, err
 }
 
-func reportedAddresses(status, network string) (all []netip.Addr) {
-	var entries []struct {
-		Name string
-		IPs  []string
-	}
-	_ = json.Unmarshal([]byte(status), &entries) // a pod without a readable status reports nothing
+func reportedAddresses(annotations map[string]string, network string) (all []netip.Addr) {
+	entries, _ := netstatus.Parse(annotations) // a pod without a readable status reports nothing
 	for _, e := range entries {
 		for _, ip := range e.IPs {
 			if addr, err := netip.ParseAddr(ip); err == nil && e.Name == network {
