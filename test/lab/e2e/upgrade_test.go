@@ -67,8 +67,6 @@ func upgradeWithNetworks(base *rig, old build.Release) {
 	const macvlan = `{"cniVersion":"1.0.0","type":"macvlan","master":"data","ipam":{%s}}`
 	r.nad("left", fmt.Sprintf(macvlan, `"type":"host-local","subnet":"10.93.1.0/24"`))
 	r.nad("right", fmt.Sprintf(macvlan, `"type":"host-local","subnet":"10.93.2.0/24"`))
-	// The previous release repeats this warning about a NAD on each pod.
-	r.kubectl("annotate", "network-attachment-definitions", "left", "right", "weftnet.github.io/ignore-rules=node-local-ipam")
 	r.upgrade(old, "--set=ipam.enabled=true", "--set=agent.config.cni.concurrentPlugins={macvlan}")
 	has(r.t, r.file(publishedConf), "concurrentPlugins")
 
