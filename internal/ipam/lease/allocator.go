@@ -167,7 +167,7 @@ func (a *Allocator) Allocate(ctx context.Context, owner Owner, requests []ipam.R
 		}
 		return nil
 	})
-	if err = cmp.Or(err, a.checkEdits(requests, edited)); err != nil {
+	if err := cmp.Or(err, a.checkEdits(requests, edited)); err != nil {
 		a.rollBack(ctx, all)
 		return nil, err
 	}
@@ -235,7 +235,8 @@ func (a *Allocator) checkRecord(journal string, owner Owner, requests []ipam.Req
 	case err != nil:
 		return fmt.Errorf("read record %s before leasing addresses: %w", owner.Record, err)
 	case state != ipam.TokenLive:
-		return fmt.Errorf("journal record %s does not have this address request; if this repeats, check that weft-cni and weft-agent have the same stateDir", owner.Record)
+		return fmt.Errorf("journal record %s does not have this address request; "+
+			"if this repeats, check that weft-cni and weft-agent have the same stateDir", owner.Record)
 	}
 	return nil
 }
@@ -286,7 +287,8 @@ func (a *Allocator) fill(ctx context.Context, r *ipam.Request, claim *Claim, ass
 	if claim != nil && len(kept) > 0 {
 		for _, s := range assignments {
 			if s.from.Outside && slices.Contains(claim.Addresses(), s.from.Requested) { // it was in a range before an edit
-				s.claim, joined = claim.reference(), append(joined, s.from.Requested)
+				s.claim = claim.reference()
+				joined = append(joined, s.from.Requested)
 			}
 		}
 		if err := a.fillFromClaim(ctx, *claim, kept, joined); err != nil {

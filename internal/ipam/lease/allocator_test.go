@@ -37,7 +37,8 @@ func newScene(t *testing.T) scene {
 	w.run(time.Second)
 	w.requests = 0
 	t.Cleanup(func() {
-		if w.close(); w.violation != nil {
+		w.close()
+		if w.violation != nil {
 			t.Error(w.violation)
 		}
 	})
@@ -69,7 +70,8 @@ func (sc scene) addWants(want error, n *simNode, pod Reference, requests ...ipam
 
 func (sc scene) leasesAfter(d time.Duration, want int) {
 	sc.t.Helper()
-	if sc.run(d); len(sc.mem.leases) != want {
+	sc.run(d)
+	if len(sc.mem.leases) != want {
 		sc.t.Fatalf("%d leases after %s, want %d", len(sc.mem.leases), d, want)
 	}
 }
@@ -184,7 +186,8 @@ func TestAllOrNone(t *testing.T) {
 	w.occupy(one, 1)
 	s := w.addWants(ErrFull, w.a, w.barePod(), sparse, request("fd00::1-fd00::9/64", "10.0.0.1-10.0.0.1/24"))
 	w.leasesAfter(0, 1)
-	want := `lease an address for net2 on network ns/net: no free address in range 10.0.0.0/24; enlarge the range, or run "weft get addresses -A" to see the holders`
+	want := `lease an address for net2 on network ns/net: no free address in range 10.0.0.0/24; ` +
+		`enlarge the range, or run "weft get addresses -A" to see the holders`
 	if s.err.Error() != want {
 		t.Errorf("got %q, want %q", s.err, want)
 	}

@@ -179,7 +179,8 @@ func (a *API) Freed(ctx context.Context, space string, addrs ipam.Set, since str
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	q := rest.Query{Resource: Resource(), Labels: v1alpha1.BlockLabel + " in (" + strings.Join(blocks, ",") + ")", MetadataOnly: true}
-	version, deleted := since, map[netip.Addr]bool{}
+	version := since
+	deleted := map[netip.Addr]bool{}
 	err := a.client.Watch(ctx, q, since, 3, func(change rest.Change, o rest.Object) {
 		switch addr := addressOf(o.Meta.Name); {
 		case change == rest.Bookmark && len(deleted) == 0:
@@ -198,7 +199,9 @@ func (a *API) Freed(ctx context.Context, space string, addrs ipam.Set, since str
 
 // Spaces implements Store with one request per space, each for a single lease.
 func (a *API) Spaces(ctx context.Context, network, current string) ([]string, error) {
-	for spaces, next := []string{current}, ""; ; {
+	spaces := []string{current}
+	next := ""
+	for {
 		selector := fields.OneTermEqualSelector("spec.network", network)
 		for _, space := range spaces {
 			selector = fields.AndSelectors(selector, fields.OneTermNotEqualSelector("spec.space", space))
@@ -216,7 +219,9 @@ func (a *API) Spaces(ctx context.Context, network, current string) ([]string, er
 			err = fmt.Errorf("list addressleases: %w", rest.ErrGarbage)
 		}
 		known := len(spaces)
-		if spaces, next = appendSpaces(spaces, list.Items, network), ""; len(spaces) == known {
+		spaces = appendSpaces(spaces, list.Items, network)
+		next = ""
+		if len(spaces) == known {
 			next = list.Metadata.Continue // a page may be empty although more follow
 		}
 		if err != nil || len(spaces) == known && next == "" {

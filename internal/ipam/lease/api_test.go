@@ -29,7 +29,8 @@ type brokenServer struct {
 }
 
 func (s *brokenServer) RoundTrip(*http.Request) (*http.Response, error) {
-	if s.requests.Add(1); s.code == 0 {
+	s.requests.Add(1)
+	if s.code == 0 {
 		return nil, errNoAnswer
 	}
 	return &http.Response{StatusCode: s.code, Body: io.NopCloser(strings.NewReader(s.body))}, nil

@@ -89,7 +89,8 @@ func (p *picker) list(ctx context.Context, at place, b *block) error {
 		// A caller that gave up says nothing about the server, and concurrent failures count once.
 		if f := &p.failure; !errors.Is(ctx.Err(), context.Canceled) && !now.Before(f.until) {
 			f.pause.Min, f.pause.Max = minListPause, maxListPause
-			f.err, f.until = err, now.Add(f.pause.Next())
+			f.err = err
+			f.until = now.Add(f.pause.Next())
 		}
 		return err
 	}
@@ -98,6 +99,8 @@ func (p *picker) list(ctx context.Context, at place, b *block) error {
 			b.listed[offset(addr)], b.taken[offset(addr)] = true, true
 		}
 	}
-	b.version, b.expires, p.failure = version, now.Add(blockTTL), listFailure{}
+	b.version = version
+	b.expires = now.Add(blockTTL)
+	p.failure = listFailure{}
 	return nil
 }

@@ -87,7 +87,8 @@ func (a *Allocator) leaseFor(ctx context.Context, c Claim, s *assignment, listed
 			return err
 		}
 	}
-	s.hold, s.claim = nil, claim
+	s.hold = nil
+	s.claim = claim
 	if !listed.IsValid() {
 		return a.leaseNew(ctx, s)
 	}

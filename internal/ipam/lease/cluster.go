@@ -46,7 +46,8 @@ func (o *podObject) pod() Pod {
 		Finished: facts.Finished(o.Status.Phase),
 	}
 	if owner := metav1.GetControllerOf(&o.Metadata); owner != nil {
-		p.Controller, p.Workload = *owner, owner.Kind+"/"+owner.Name
+		p.Controller = *owner
+		p.Workload = owner.Kind + "/" + owner.Name
 		for key, hash := range o.Metadata.Labels {
 			if strings.HasSuffix(key, "pod-template-hash") { // Argo Rollouts adds a prefix
 				p.Workload = strings.TrimSuffix(p.Workload, "-"+hash)
@@ -60,7 +61,8 @@ func (o *podObject) pod() Pod {
 func (a *API) Launchers(ctx context.Context, namespace string, vmi types.UID) (pods []Pod, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	objects, err := rest.List[podObject](ctx, a.client, rest.Query{Resource: rest.Pods(), Fields: "metadata.namespace=" + namespace, Labels: "kubevirt.io/created-by=" + string(vmi)})
+	q := rest.Query{Resource: rest.Pods(), Fields: "metadata.namespace=" + namespace, Labels: "kubevirt.io/created-by=" + string(vmi)}
+	objects, err := rest.List[podObject](ctx, a.client, q)
 	for _, o := range objects {
 		if p := o.pod(); p.Controller.UID == vmi {
 			pods = append(pods, p)

@@ -54,7 +54,9 @@ func (c *Collector) Sweep(ctx context.Context, leases []*Lease, cached Cluster) 
 // suspects returns the nodes that seem dead, and notes which are absent.
 func (c *Collector) suspects(ctx context.Context, leases []*Lease, cached Cluster) (map[string]bool, error) {
 	var first error
-	suspects, absent, now := map[string]bool{}, map[string]time.Time{}, c.sched.now()
+	suspects := map[string]bool{}
+	absent := map[string]time.Time{}
+	now := c.sched.now()
 	for _, l := range leases {
 		for _, h := range l.Spec.Holders {
 			if _, seen := suspects[h.Node]; seen {
@@ -65,7 +67,8 @@ func (c *Collector) suspects(ctx context.Context, leases []*Lease, cached Cluste
 				absent[h.Node] = cmp.Or(c.absent[h.Node], now)
 				suspects[h.Node] = now.Sub(absent[h.Node]) >= c.nodeGrace
 			} else {
-				suspects[h.Node], first = n.OutOfService, cmp.Or(first, err)
+				suspects[h.Node] = n.OutOfService
+				first = cmp.Or(first, err)
 			}
 		}
 	}
@@ -135,7 +138,8 @@ func (c *Collector) dead(ctx context.Context, h Holder) (bool, error) {
 // off. It deletes the lease unless another holder or a claim keeps it. If the lease has changed, the
 // holders that were added since are kept.
 func ReleaseNode(ctx context.Context, store Store, l *Lease, node string) (err error) {
-	c, confirmed := &Collector{store: store}, l.Spec.Holders
+	c := &Collector{store: store}
+	confirmed := l.Spec.Holders
 	for range maxRounds {
 		left := slices.DeleteFunc(slices.Clone(l.Spec.Holders), func(h Holder) bool { return h.Node == node && slices.Contains(confirmed, h) })
 		if _, err = c.shrink(ctx, l, left); !errors.Is(err, ErrConflict) {

@@ -59,7 +59,8 @@ func (a *Allocator) decline(ctx context.Context, r *ipam.Request, c ipam.Conflic
 	l.Labels[NodeLabel(foreignHost)] = ""
 	l.Annotations = map[string]string{}
 	maps.Copy(l.Annotations, h.lease.Annotations)
-	l.Annotations[foreignMAC], l.Annotations[foreignUntil] = c.MAC, a.sched.now().Add(foreignTime).UTC().Format(time.RFC3339)
+	l.Annotations[foreignMAC] = c.MAC
+	l.Annotations[foreignUntil] = a.sched.now().Add(foreignTime).UTC().Format(time.RFC3339)
 	l.Annotations[declinedToken] = h.holder.Token
 	if _, err := a.cfg.Store.Update(ctx, l); err != nil { // the lease is then released as usual
 		return fmt.Errorf("reserve %s for that host: %w", c.Address, err)
@@ -101,9 +102,11 @@ func (a *Allocator) checkForeignLimits(ctx context.Context, space string, from i
 	case same < maxForeignPerMAC && all < min(maxForeign, (from.Size()+1)/2):
 		return nil
 	case same > 1 && 2*same > all || same == maxForeignPerMAC:
-		return fmt.Errorf(`that host answered for %d addresses of range %s, so it may be a router with proxy ARP; turn that off, or set "probe": false`, same+1, from.Subnet)
+		return fmt.Errorf(`that host answered for %d addresses of range %s, so it may be a router with proxy ARP; `+
+			`turn that off, or set "probe": false`, same+1, from.Subnet)
 	}
-	return fmt.Errorf(`other hosts use %d addresses of range %s, so no more are reserved for them; add those that "weft get addresses -A" lists to ipam.exclude`, all+1, from.Subnet)
+	return fmt.Errorf(`other hosts use %d addresses of range %s, so no more are reserved for them; `+
+		`add those that "weft get addresses -A" lists to ipam.exclude`, all+1, from.Subnet)
 }
 
 // foreign reports whether a lease is kept for a host that answered a probe.

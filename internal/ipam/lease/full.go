@@ -48,11 +48,13 @@ func (s *search) stillFull(ctx context.Context) (freed []netip.Addr, full bool) 
 	if i < 0 {
 		return nil, false
 	}
-	f, now := s.full[i], s.sched.now()
+	f := s.full[i]
+	now := s.sched.now()
 	if waiting := now.Before(f.until); waiting || f.version == "" {
 		return nil, waiting
 	}
-	since, period := f.version, f.period
+	since := f.version
+	period := f.period
 	f.until = now.Add(f.period.Next()) // concurrent searches do not ask too
 	s.mu.Unlock()
 	freed, version, err := s.store.Freed(ctx, s.space, s.usable, since)
@@ -61,7 +63,8 @@ func (s *search) stillFull(ctx context.Context) (freed []netip.Addr, full bool) 
 		f.version = version
 		return nil, slices.Contains(s.full, f) // unless this node has released an address meanwhile
 	}
-	f.until, f.period = now, period
+	f.until = now
+	f.period = period
 	if err != nil || len(freed) > tries {
 		f.version = ""
 		return nil, false
@@ -76,8 +79,10 @@ func (s *search) rememberFull() {
 		i = len(s.full)
 		s.full = append(s.full, &fullRange{space: s.space, usable: s.usable, period: wake.Backoff{Min: minFullTime, Max: maxFullTime}})
 	}
-	if f, now := s.full[i], s.sched.now(); !now.Before(f.until) { // concurrent searches count once
-		f.until, f.version = now.Add(f.period.Next()), s.listedVersion()
+	f := s.full[i]
+	if now := s.sched.now(); !now.Before(f.until) { // concurrent searches count once
+		f.until = now.Add(f.period.Next())
+		f.version = s.listedVersion()
 	}
 }
 

@@ -78,7 +78,9 @@ func (a *Allocator) SetNetwork(n Network) {
 	old, seen := a.networks[n.Name]
 	next := watchedNetwork{Network: n, edited: old.edited, former: old.former}
 	if seen && n.Type != "" && (n.Type != old.Type || n.Space != old.Space) {
-		next.edited, next.former, a.editedAt = now, old.Space, now
+		next.edited = now
+		next.former = old.Space
+		a.editedAt = now
 		delete(a.spaces, n.Name)
 	}
 	a.networks[n.Name] = next

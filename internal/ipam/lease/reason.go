@@ -52,7 +52,8 @@ func Reason(ctx context.Context, c Cluster, l *Lease) (string, error) {
 func awaited(ctx context.Context, c Cluster, h Holder) (string, error) {
 	switch n, err := c.Node(ctx, h.Node); {
 	case errors.Is(err, ErrMissing):
-		return fmt.Sprintf(`weft-operator releases it when node %s has been absent for %.0f minutes (the default of ipam.deletedNodeDelay); if the machine is off, run "weft ipam release-node %[1]s"`,
+		return fmt.Sprintf(`weft-operator releases it when node %s has been absent for %.0f minutes (the default of ipam.deletedNodeDelay); `+
+			`if the machine is off, run "weft ipam release-node %[1]s"`,
 			h.Node, DefaultNodeGrace.Minutes()), nil
 	case err != nil:
 		return "", err

@@ -73,7 +73,8 @@ func (a *Allocator) Observe(name string, l *Lease) {
 		if h.name != name {
 			continue
 		}
-		if h.lost = l == nil || !slices.Contains(l.Spec.Holders, h.holder); h.lost && !h.dropping {
+		h.lost = l == nil || !slices.Contains(l.Spec.Holders, h.holder)
+		if h.lost && !h.dropping {
 			a.restoreIn(restoreDelay)
 		}
 	}
@@ -88,7 +89,8 @@ func (a *Allocator) rememberAll(l *Lease) {
 		if holder.Node != a.cfg.Node {
 			continue
 		}
-		if h, changed := a.remember(l, holder); changed {
+		h, changed := a.remember(l, holder)
+		if changed {
 			h.due = a.sched.now()
 			a.wake.Raise()
 		}
@@ -146,13 +148,12 @@ func (a *Allocator) recheck(record string) {
 // release checks the holders that are due.
 func (a *Allocator) release(ctx context.Context) error {
 	now := a.sched.now()
-	due := a.holds(func(h *hold) bool {
-		if h.due.IsZero() || h.due.After(now) {
-			return false
-		}
-		h.due = time.Time{}
-		return true
-	})
+	due := a.holds(func(h *hold) bool { return !h.due.IsZero() && !h.due.After(now) })
+	a.mu.Lock()
+	for _, h := range due {
+		h.due = time.Time{} // a change from here on makes it due again
+	}
+	a.mu.Unlock()
 	return cmp.Or(a.sched.each(len(due), func(i int) error { return a.releaseIfUnused(ctx, due[i]) })...)
 }
 
@@ -165,9 +166,11 @@ func (a *Allocator) releaseIfUnused(ctx context.Context, h *hold) error {
 	}
 	delay := pollInterval
 	if err == nil && v == unused {
-		delay, err = releaseRetry, a.drop(ctx, h)
+		delay = releaseRetry
+		err = a.drop(ctx, h)
 	}
-	if a.reschedule(h, v, err != nil, delay) && ctx.Err() == nil {
+	firstFailure := a.reschedule(h, v, err != nil, delay)
+	if firstFailure && ctx.Err() == nil {
 		a.cfg.Log.WarnContext(ctx, "cannot check or release an address; keeping it and retrying", "address", h.addr, "pod", h.holder.Pod.String(), "error", err)
 	}
 	if err != nil {
@@ -181,7 +184,8 @@ func (a *Allocator) reschedule(h *hold, v verdict, failed bool, delay time.Durat
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	first := failed && !h.failing
-	h.failing, h.waiting = failed, failed || v == unproven && !h.ended.IsZero()
+	h.failing = failed
+	h.waiting = failed || v == unproven && !h.ended.IsZero()
 	switch {
 	case !failed && v == unused:
 		a.stats.Released++

@@ -22,7 +22,8 @@ func (c *Collector) Reserve(ctx context.Context, leases []*Lease, claims []Claim
 		claim string
 		addr  netip.Addr
 	}
-	exists, leasedOn := map[string]bool{}, map[claimAddress]string{}
+	exists := map[string]bool{}
+	leasedOn := map[claimAddress]string{}
 	for _, l := range leases {
 		exists[l.Name] = true
 		if l.Spec.Claim != nil {
@@ -60,7 +61,8 @@ func networkOf(named []Network, namespace string, addr netip.Addr, known string)
 		if known != "" && n.Name != known || !slices.ContainsFunc(n.Ranges, func(r ipam.Range) bool { return r.InSubnet(addr) }) {
 			continue
 		}
-		if all = append(all, n); strings.HasPrefix(n.Name, namespace+"/") {
+		all = append(all, n)
+		if strings.HasPrefix(n.Name, namespace+"/") {
 			local = append(local, n)
 		}
 	}

@@ -82,7 +82,8 @@ func (a *Allocator) readUses(ctx context.Context) []Use {
 // needsLease is false for an address from another IPAM plugin that its network still uses, and for one
 // that the network gives to every pod. The caller holds mu.
 func (a *Allocator) needsLease(u Use) bool {
-	n, addr := a.networks[u.Request.Network], u.Result.Addresses[0].Address.Addr()
+	n := a.networks[u.Request.Network]
+	addr := u.Result.Addresses[0].Address.Addr()
 	return !u.Unleased || n.Type == ipam.Type && !slices.ContainsFunc(n.Static, func(s ipam.Address) bool { return s.Address.Addr() == addr })
 }
 
@@ -102,7 +103,8 @@ func (a *Allocator) checkOwn(ctx context.Context, s *assignment, addr netip.Addr
 		}
 	}
 	a.mu.Unlock()
-	if holders = slices.DeleteFunc(holders, func(h Holder) bool { return a.yields(h, s, addr) }); len(holders) == 0 {
+	holders = slices.DeleteFunc(holders, func(h Holder) bool { return a.yields(h, s, addr) })
+	if len(holders) == 0 {
 		return nil
 	}
 	if _, err := a.cfg.Store.Get(ctx, name); !errors.Is(err, ErrMissing) {
@@ -126,7 +128,8 @@ func (a *Allocator) restoreMissing(ctx context.Context, uses []Use) error {
 	})
 	errs := a.sched.each(len(lost), func(i int) error { return a.restore(ctx, lost[i]) })
 	for _, i := range a.lastingConflicts(lost, errs) {
-		a.cfg.Log.ErrorContext(ctx, "a pod's address is leased to another interface; delete this pod to end the conflict", "pod", lost[i].Pod.String(), "error", errs[i])
+		a.cfg.Log.ErrorContext(ctx, "a pod's address is leased to another interface; delete this pod to end the conflict",
+			"pod", lost[i].Pod.String(), "error", errs[i])
 		if a.cfg.Conflict != nil {
 			a.cfg.Conflict(lost[i], errs[i])
 		}
@@ -153,18 +156,21 @@ func (a *Allocator) restore(ctx context.Context, u Use) error {
 func (a *Allocator) lastingConflicts(uses []Use, errs []error) (report []int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	now, conflicts := a.sched.now(), map[string]time.Time{}
+	now := a.sched.now()
+	conflicts := map[string]time.Time{}
 	for i, u := range uses {
 		e, ok := errors.AsType[inUseError](errs[i])
 		if !ok {
 			continue
 		}
-		since, grace := cmp.Or(a.conflicts[u.Request.Tokens[0]], now), conflictGrace
+		since := cmp.Or(a.conflicts[u.Request.Tokens[0]], now)
+		grace := conflictGrace
 		if len(e.lease.Spec.Holders) == 0 {
 			grace = idleConflictGrace
 		}
 		if now.Sub(since) >= grace {
-			since, report = now.Add(conflictInterval), append(report, i)
+			since = now.Add(conflictInterval)
+			report = append(report, i)
 			a.stats.Conflicts++
 		}
 		conflicts[u.Request.Tokens[0]] = since
@@ -196,7 +202,8 @@ func (a *Allocator) verify(ctx context.Context, u Use, running bool) error {
 		return err
 	}
 	if len(u.Result.Addresses) != len(r.Ranges) {
-		return fmt.Errorf("%w: cannot verify the leases of network %s: the record has %d ranges but %d addresses, and needs one address per range", ErrInvalid, r.Network, len(r.Ranges), len(u.Result.Addresses))
+		return fmt.Errorf("%w: cannot verify the leases of network %s: the record has %d ranges but %d addresses, and needs one address per range",
+			ErrInvalid, r.Network, len(r.Ranges), len(u.Result.Addresses))
 	}
 	journal, err := a.journal()
 	if err != nil {
@@ -209,8 +216,11 @@ func (a *Allocator) verify(ctx context.Context, u Use, running bool) error {
 	defer a.recheck(u.Record)
 	assignments := a.assignments(journal, u.Owner, r)
 	return errors.Join(a.sched.each(len(assignments), func(i int) error {
-		s, addr := assignments[i], u.Result.Addresses[i].Address.Addr()
-		s.from.Requested, s.running, s.unleased = addr, running, u.Unleased
+		s := assignments[i]
+		addr := u.Result.Addresses[i].Address.Addr()
+		s.from.Requested = addr
+		s.running = running
+		s.unleased = u.Unleased
 		if slices.Contains(claim.Addresses(), addr) {
 			s.claim = claim.reference()
 		}

@@ -38,7 +38,8 @@ func TestLeaseLostBeforeItsAnswerArrives(t *testing.T) {
 	s := w.startAdd(w.a, w.barePod(), one)
 	w.leasesAfter(latency, 1)
 	w.deleteLeases()
-	if w.wait(s); errors.Is(w.violation, errUnsafe) {
+	w.wait(s)
+	if errors.Is(w.violation, errUnsafe) {
 		w.violation = nil // the pod starts without its lease
 	}
 	w.leasesAfter(time.Second, 1)
@@ -88,7 +89,8 @@ func TestLeaseUnderFormerNodeNameIsNoConflict(t *testing.T) {
 	h := w.lease(onlyAddr).Spec.Holders[0]
 	h.Node = "former"
 	w.leaseTo(h)
-	if w.run(time.Minute); len(w.conflicts) > 0 {
+	w.run(time.Minute)
+	if len(w.conflicts) > 0 {
 		t.Errorf("conflicts %v, want none", w.conflicts)
 	}
 }

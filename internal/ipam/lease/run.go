@@ -62,19 +62,35 @@ func (a *Allocator) restoreIn(d time.Duration) {
 // restoreIfDue runs restoreAll, and schedules the retry after an error. A retry starts with a list, so
 // that a server that still fails gets one request and not one per lease.
 func (a *Allocator) restoreIfDue(ctx context.Context) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	now, relist := a.sched.now(), a.relist
-	if now.Before(a.restoreAt) {
+	due, relist := a.beginRestore()
+	if !due {
 		return
 	}
-	a.relist, a.restoreAt = false, now.Add(never)
-	a.mu.Unlock()
 	err := a.restoreAll(ctx, relist)
 	if err != nil && !errors.Is(err, ErrInUse) && ctx.Err() == nil {
 		a.cfg.Log.WarnContext(ctx, "cannot reconcile this node's address leases; retrying", "error", err)
 	}
+	a.endRestore(err)
+}
+
+// beginRestore takes the scheduled restoreAll, if it is due.
+func (a *Allocator) beginRestore() (due, relist bool) {
 	a.mu.Lock()
+	defer a.mu.Unlock()
+	now := a.sched.now()
+	if now.Before(a.restoreAt) {
+		return false, false
+	}
+	relist = a.relist
+	a.relist = false
+	a.restoreAt = now.Add(never)
+	return true, relist
+}
+
+// endRestore schedules the retry after an error.
+func (a *Allocator) endRestore(err error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	if err == nil {
 		a.backoff = 0
 		return
@@ -83,7 +99,8 @@ func (a *Allocator) restoreIfDue(ctx context.Context) {
 	if e, ok := errors.AsType[*rest.Error](err); ok && (e.Status == nil && !e.TimedOut || rest.Code(err) == http.StatusNotFound) {
 		backoff.Max = 2 * releaseRetry // retries cost little while the server is unreachable or lacks the CRD
 	}
-	a.backoff, a.relist = backoff.Next(), true
+	a.backoff = backoff.Next()
+	a.relist = true
 	a.restoreIn(a.backoff - a.jitter(a.backoff/2))
 }
 

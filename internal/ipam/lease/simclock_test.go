@@ -96,7 +96,8 @@ func (c *simClock) each(n int, f func(int) error) []error {
 	for i := range n {
 		c.spawn(func() {
 			errs[i] = f(i)
-			if left--; left == 0 {
+			left--
+			if left == 0 {
 				c.after(0, parent.resume)
 			}
 		})

@@ -141,7 +141,8 @@ func (w *world) checkAtRest() {
 		for _, h := range l.Spec.Holders {
 			n := w.nodeNamed(h.Node)
 			inDoubt := w.exists(h.Pod) && (n.off || h.Journal != n.journal || n.quarantined[h.Record])
-			if !inDoubt && !slices.ContainsFunc(w.sandboxes, func(s *sandbox) bool { return s.Container == h.Container && s.answered(h.Token, addr) }) {
+			uses := func(s *sandbox) bool { return s.Container == h.Container && s.answered(h.Token, addr) }
+			if !inDoubt && !slices.ContainsFunc(w.sandboxes, uses) {
 				w.violate(errLeak, "%s is held by %+v", addr, h)
 			}
 		}

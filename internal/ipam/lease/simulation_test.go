@@ -69,7 +69,8 @@ func simulate(seed uint64, without safeguard) *world {
 	w.newClaim("vm0")
 	w.newClaim("vm1")
 	for range operationsPerSeed {
-		if w.operate(); w.violation != nil {
+		w.operate()
+		if w.violation != nil {
 			return w
 		}
 		// The promise does not cover a sandbox without record and pod that lives for over podGrace.

@@ -334,7 +334,8 @@ func (w *world) startAdd(n *simNode, pod Reference, requests ...ipam.Request) *s
 			a.holds(func(h *hold) bool { h.due = time.Time{}; return false })
 		}
 		w.readDisk()
-		if s.err = errors.Join(err, ctx.Err()); s.undone {
+		s.err = errors.Join(err, ctx.Err())
+		if s.undone {
 			return // the agent has already seen the DEL
 		} else if s.err != nil {
 			w.del(s)
@@ -385,7 +386,8 @@ func (n *simNode) changed(record string) {
 }
 
 func (w *world) reconnect(n *simNode) {
-	if n.partitioned = false; n.agent != nil {
+	n.partitioned = false
+	if n.agent != nil {
 		w.showNetwork(n)
 		n.agent.Reconnected()
 	}

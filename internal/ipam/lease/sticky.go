@@ -63,7 +63,8 @@ func (a *Allocator) stickyClaims(ctx context.Context, pod Reference, requests []
 		return m.claims, nil
 	}
 	p, err := findPod(ctx, a.cfg.Store, pod)
-	if kind := p.Controller.Kind; err == nil {
+	if err == nil {
+		kind := p.Controller.Kind
 		err = a.matchRest(ctx, m, kind == statefulSet || kind == "") // an orphaned pod has no controller
 	}
 	if err != nil || p.Controller.Kind != statefulSet {

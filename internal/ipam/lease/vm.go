@@ -52,7 +52,8 @@ func (a *Allocator) findGuestAddresses(ctx context.Context, pod Reference, assig
 // renamed, it matches the interface netN of an old launcher to the hashed name that KubeVirt gives it in
 // the migration's target.
 func (g guestAddress) suits(r *ipam.Request, from ipam.Range, renamed bool) bool {
-	addr, sameNetwork := addressOf(g.lease.Name), g.lease.Spec.Network == r.Network
+	addr := addressOf(g.lease.Name)
+	sameNetwork := g.lease.Spec.Network == r.Network
 	if !r.VM || from.Outside || !from.InSubnet(addr) || from.Requested.IsValid() && from.Requested != addr {
 		return false
 	}
@@ -109,7 +110,8 @@ func (a *Allocator) joinGuest(ctx context.Context, assignments []*assignment) (j
 			return nil, fmt.Errorf("%w: the VM has %s on node %s, whose weft-agent has not shared it yet; check that it is upgraded and running",
 				ErrInUse, l.Spec.Address, l.Spec.Holders[0].Node)
 		}
-		s.claim, s.from.Requested = l.Spec.Claim, addressOf(l.Name)
+		s.claim = l.Spec.Claim
+		s.from.Requested = addressOf(l.Name)
 		if err := a.join(ctx, s, s.from.Requested); err != nil {
 			return nil, err
 		}

@@ -49,7 +49,8 @@ func (a *Allocator) vmClaims(ctx context.Context, m *claimMatcher) error {
 		return nil // nothing outlives this VMI
 	}
 	for i := 0; i < len(m.requests) && err == nil; i++ {
-		if err = a.ensureClaim(ctx, m, i, vm); err == nil && m.claims[i] != nil {
+		err = a.ensureClaim(ctx, m, i, vm)
+		if err == nil && m.claims[i] != nil {
 			err = m.claims[i].checkOwner(vm, p.Controller)
 		}
 	}
@@ -58,7 +59,8 @@ func (a *Allocator) vmClaims(ctx context.Context, m *claimMatcher) error {
 
 // checkOwner refuses the claim of an earlier VM with the same name, which is about to be deleted.
 func (c Claim) checkOwner(vm, vmi metav1.OwnerReference) error {
-	if len(c.OwnerReferences) == 0 || slices.ContainsFunc(c.OwnerReferences, func(o metav1.OwnerReference) bool { return o.UID == vm.UID || o.UID == vmi.UID }) {
+	current := func(o metav1.OwnerReference) bool { return o.UID == vm.UID || o.UID == vmi.UID }
+	if len(c.OwnerReferences) == 0 || slices.ContainsFunc(c.OwnerReferences, current) {
 		return nil
 	}
 	owner := c.OwnerReferences[0]

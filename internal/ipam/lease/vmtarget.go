@@ -34,7 +34,8 @@ func (a *Allocator) CheckTarget(ctx context.Context, pod Reference, requests []i
 	var errs []error
 	for i, r := range requests {
 		for j, got := range results[i].Addresses {
-			addr, why := got.Address.Addr(), ""
+			addr := got.Address.Addr()
+			why := ""
 			old := slices.IndexFunc(lost, func(g guestAddress) bool {
 				return g.holder.Interface == r.Interface && addressOf(g.lease.Name).Is4() == addr.Is4()
 			})

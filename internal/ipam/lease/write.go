@@ -33,7 +33,10 @@ func (a *Allocator) retry(ctx context.Context, write func() error) (unanswered b
 		if e, ok := errors.AsType[*rest.Error](err); ok && e.Status != nil {
 			pause = max(pause, e.Status.RetryAfter)
 		}
-		if attempt == writeAttempts-1 || !a.sched.pause(ctx, pause+a.jitter(pause/4)) {
+		if attempt == writeAttempts-1 {
+			break
+		}
+		if waited := a.sched.pause(ctx, pause+a.jitter(pause/4)); !waited {
 			break
 		}
 	}
@@ -65,25 +68,27 @@ func (a *Allocator) put(ctx context.Context, s *assignment, l *Lease, write func
 		a.adopt(s, stored)
 	case unanswered && outdated(err): // possibly by an earlier attempt
 		stored, getErr := a.cfg.Store.Get(ctx, l.Name)
-		if getErr == nil && a.adopt(s, stored) {
+		if getErr == nil && s.holds(stored) {
+			a.adopt(s, stored)
 			return nil
 		}
 	}
 	return err
 }
 
+// holds reports whether l has the assignment's token.
+func (a *assignment) holds(l *Lease) bool { return slices.ContainsFunc(l.Spec.Holders, a.is) }
+
+func (a *assignment) is(h Holder) bool { return h.Node == a.holder.Node && h.Token == a.holder.Token }
+
 // adopt fills the assignment if l has its token.
-func (a *Allocator) adopt(s *assignment, l *Lease) bool {
+func (a *Allocator) adopt(s *assignment, l *Lease) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for _, h := range l.Spec.Holders {
-		if h.Node == s.holder.Node && h.Token == s.holder.Token {
-			s.hold, _ = a.remember(l, h)
-			s.hold.picked = s.hold.picked || s.picking
-			return true
-		}
+	if i := slices.IndexFunc(l.Spec.Holders, s.is); i >= 0 {
+		s.hold, _ = a.remember(l, l.Spec.Holders[i])
+		s.hold.picked = s.hold.picked || s.picking
 	}
-	return false
 }
 
 // create leases a free address. It returns ErrExists if the address has a lease, and ErrInUse if it is
@@ -114,9 +119,13 @@ func (a *Allocator) tryJoin(ctx context.Context, s *assignment, addr netip.Addr)
 	switch {
 	case errors.Is(err, ErrMissing):
 		return a.create(ctx, s, addr)
-	case err != nil || a.adopt(s, l):
+	case err != nil:
 		return err
-	case s.running && (l.Annotations[declinedToken] == s.holder.Token || slices.ContainsFunc(l.Spec.Holders, func(h Holder) bool { return h.Token == s.holder.Token })):
+	case s.holds(l):
+		a.adopt(s, l)
+		return nil
+	case s.running && l.Annotations[declinedToken] == s.holder.Token,
+		s.running && slices.ContainsFunc(l.Spec.Holders, func(h Holder) bool { return h.Token == s.holder.Token }):
 		return errSettled
 	}
 	others, err := a.admit(ctx, s, l)
