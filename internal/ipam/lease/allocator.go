@@ -81,15 +81,13 @@ type Allocator struct {
 	cfg    Config
 	sched  scheduler
 	picker *picker
+	healer *healer
+	claims *claimKeeper
 	wake   wake.Signal
 
-	mu        sync.Mutex
-	held      map[holdKey]*hold
-	restoreAt time.Time // of the next restoreAll
-	relist    bool      // held may lack changes that only a list shows
-	backoff   time.Duration
-	conflicts map[string]time.Time // since when, by an interface's first token
-	stats     Stats
+	mu    sync.Mutex
+	held  map[holdKey]*hold
+	stats Stats
 
 	networks map[string]watchedNetwork
 	spaces   map[string]*spaceList // by network
@@ -104,10 +102,13 @@ func newAllocator(cfg Config, sched scheduler) *Allocator {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	return &Allocator{
+	a := &Allocator{
 		cfg: cfg, sched: sched, picker: newPicker(cfg.Store, sched), wake: wake.New(), held: map[holdKey]*hold{},
-		networks: map[string]watchedNetwork{}, spaces: map[string]*spaceList{}, restoreAt: sched.now(), relist: true,
+		networks: map[string]watchedNetwork{}, spaces: map[string]*spaceList{},
 	}
+	a.healer = newHealer(a)
+	a.claims = &claimKeeper{node: a, store: cfg.Store, sched: sched}
+	return a
 }
 
 // Stats returns the current counts.
@@ -156,7 +157,7 @@ func (a *Allocator) Allocate(ctx context.Context, owner Owner, requests []ipam.R
 	if err := a.findGuestAddresses(ctx, owner.Pod, all); err != nil {
 		return nil, err
 	}
-	claims, err := a.stickyClaims(ctx, owner.Pod, requests, all)
+	claims, err := a.claims.stickyClaims(ctx, owner.Pod, requests, all)
 	if err != nil {
 		return nil, fmt.Errorf("find the IPAMClaims of the sticky networks: %w", err)
 	}
@@ -278,7 +279,7 @@ func (a *Allocator) fill(ctx context.Context, r *ipam.Request, claim *Claim, ass
 	// A claim gets no address outside the ranges: the pod's request keeps that.
 	kept := slices.DeleteFunc(slices.Clone(assignments), func(s *assignment) bool { return s.from.Outside || s.hold != nil })
 	if r.Claim != "" && len(kept) > 0 {
-		c, err := a.referencedClaim(ctx, kept[0].holder.Pod.Namespace, r.Claim)
+		c, err := a.claims.referencedClaim(ctx, kept[0].holder.Pod.Namespace, r.Claim)
 		if err != nil {
 			return err
 		}
@@ -291,7 +292,7 @@ func (a *Allocator) fill(ctx context.Context, r *ipam.Request, claim *Claim, ass
 				joined = append(joined, s.from.Requested)
 			}
 		}
-		if err := a.fillFromClaim(ctx, *claim, kept, joined); err != nil {
+		if err := a.claims.fillFromClaim(ctx, *claim, kept, joined); err != nil {
 			return err
 		}
 	}
@@ -313,7 +314,7 @@ func (a *Allocator) leaseNew(ctx context.Context, s *assignment) error {
 		}
 	}
 	err := a.picker.pick(ctx, s.request, s.from, func(addr netip.Addr) error { return a.createPicked(ctx, s, addr) })
-	if errors.Is(err, ErrFull) && a.joinFormerClaim(ctx, s) {
+	if errors.Is(err, ErrFull) && a.claims.joinFormerClaim(ctx, s) {
 		return nil
 	}
 	return err

@@ -14,9 +14,16 @@ import (
 	"github.com/weftnet/weft/internal/ipam"
 )
 
+// claimKeeper finds or creates the IPAMClaims of a node's interfaces, and gives them the claims' addresses.
+type claimKeeper struct {
+	node  *Allocator
+	store Store
+	sched scheduler
+}
+
 // referencedClaim returns the IPAMClaim that a pod names in ipam-claim-reference.
-func (a *Allocator) referencedClaim(ctx context.Context, namespace, name string) (Claim, error) {
-	c, err := a.cfg.Store.Claim(ctx, namespace, name)
+func (k *claimKeeper) referencedClaim(ctx context.Context, namespace, name string) (Claim, error) {
+	c, err := k.store.Claim(ctx, namespace, name)
 	if errors.Is(err, ErrMissing) {
 		err = fmt.Errorf("%w %s/%s: it does not exist; create it, or remove ipam-claim-reference from the pod", ErrClaim, namespace, name)
 	}
@@ -26,15 +33,15 @@ func (a *Allocator) referencedClaim(ctx context.Context, namespace, name string)
 // fillFromClaim gives each assignment the claim's first address that its range allows, or a new one. The
 // status is written last and conditionally, so of two concurrent pods the loser takes the winner's
 // addresses. joined are the addresses that the interface has for its other ranges.
-func (a *Allocator) fillFromClaim(ctx context.Context, c Claim, assignments []*assignment, joined []netip.Addr) error {
+func (k *claimKeeper) fillFromClaim(ctx context.Context, c Claim, assignments []*assignment, joined []netip.Addr) error {
 	r := assignments[0].request
 	for round := 1; ; round++ {
 		if err := c.checkNetwork(r); err != nil {
 			return fmt.Errorf("%w %s: %w", ErrClaim, c.reference(), err)
 		}
 		listed := match(c, assignments, joined)
-		err := a.fullFirst(len(assignments), func(i int) bool { return a.picker.wasFull(assignments[i]) },
-			func(i int) error { return a.leaseFor(ctx, c, assignments[i], listed[i]) })
+		err := k.node.fullFirst(len(assignments), func(i int) bool { return k.node.picker.wasFull(assignments[i]) },
+			func(i int) error { return k.leaseFor(ctx, c, assignments[i], listed[i]) })
 		if err != nil {
 			return err
 		}
@@ -43,16 +50,16 @@ func (a *Allocator) fillFromClaim(ctx context.Context, c Claim, assignments []*a
 			return nil
 		}
 		c.Status.IPs = slices.Concat(used, rest) // an agent may remove none; the operator does once the pod runs
-		_, err = a.retry(ctx, func() error { return a.cfg.Store.UpdateClaim(ctx, c) })
+		_, err = k.node.retry(ctx, func() error { return k.store.UpdateClaim(ctx, c) })
 		rest = slices.DeleteFunc(rest, func(ip string) bool { return slices.Contains(joined, parseIP(ip)) })
-		if err == nil && len(rest) > 0 && a.cfg.Replaced != nil {
-			a.cfg.Replaced(assignments[0].holder.Pod, fmt.Sprintf("%s can no longer have %s on network %s, so IPAMClaim %s now keeps %s",
+		if err == nil && len(rest) > 0 && k.node.cfg.Replaced != nil {
+			k.node.cfg.Replaced(assignments[0].holder.Pod, fmt.Sprintf("%s can no longer have %s on network %s, so IPAMClaim %s now keeps %s",
 				r.Interface, strings.Join(rest, ", "), r.Network, c.Name, strings.Join(used, ", ")))
 		}
 		if !outdated(err) || round == maxRounds {
 			return err
 		}
-		if c, err = a.cfg.Store.Claim(ctx, c.Namespace, c.Name); err != nil {
+		if c, err = k.store.Claim(ctx, c.Namespace, c.Name); err != nil {
 			return err
 		}
 	}
@@ -74,7 +81,7 @@ func (c Claim) split(assignments []*assignment) (used, rest []string) {
 
 // leaseFor fills an assignment with the address that the claim lists. It takes a new one if listed is
 // invalid, was declined after a probe, or is taken on the network that the claim's VM has moved to.
-func (a *Allocator) leaseFor(ctx context.Context, c Claim, s *assignment, listed netip.Addr) error {
+func (k *claimKeeper) leaseFor(ctx context.Context, c Claim, s *assignment, listed netip.Addr) error {
 	claim := c.reference()
 	if s.hold != nil { // from an earlier round
 		if s.claim.UID != claim.UID {
@@ -83,19 +90,19 @@ func (a *Allocator) leaseFor(ctx context.Context, c Claim, s *assignment, listed
 		if !listed.IsValid() || listed == s.hold.addr {
 			return nil
 		}
-		if err := a.drop(ctx, s.hold); err != nil {
+		if err := k.node.drop(ctx, s.hold); err != nil {
 			return err
 		}
 	}
 	s.hold = nil
 	s.claim = claim
 	if !listed.IsValid() {
-		return a.leaseNew(ctx, s)
+		return k.node.leaseNew(ctx, s)
 	}
-	err := a.join(ctx, s, listed)
+	err := k.node.join(ctx, s, listed)
 	if e, ok := errors.AsType[inUseError](err); ok {
-		if own := sameClaim(e.lease.Spec.Claim, claim); own && foreign(e.lease, a.sched.now()) || !own && c.Spec.Network != s.request.CNIName {
-			return a.leaseNew(ctx, s)
+		if own := sameClaim(e.lease.Spec.Claim, claim); own && foreign(e.lease, k.sched.now()) || !own && c.Spec.Network != s.request.CNIName {
+			return k.node.leaseNew(ctx, s)
 		}
 	}
 	return err

@@ -85,7 +85,7 @@ func (a *Allocator) SetNetwork(n Network) {
 	}
 	a.networks[n.Name] = next
 	if n.Type != "" && (n.Type != old.Type || n.Space != old.Space || !slices.Equal(n.Static, old.Static)) {
-		a.restoreIn(restoreDelay)
+		a.healer.restoreIn(restoreDelay)
 	}
 }
 

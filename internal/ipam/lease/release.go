@@ -75,7 +75,7 @@ func (a *Allocator) Observe(name string, l *Lease) {
 		}
 		h.lost = l == nil || !slices.Contains(l.Spec.Holders, h.holder)
 		if h.lost && !h.dropping {
-			a.restoreIn(restoreDelay)
+			a.healer.restoreIn(restoreDelay)
 		}
 	}
 	if l != nil {
@@ -128,7 +128,7 @@ func (a *Allocator) Changed(record string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if len(lost) > 0 || a.sched.now().Sub(a.editedAt) < planTime {
-		a.restoreIn(restoreDelay)
+		a.healer.restoreIn(restoreDelay)
 	}
 }
 

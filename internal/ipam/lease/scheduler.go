@@ -29,6 +29,11 @@ type scheduler interface {
 	pause(ctx context.Context, d time.Duration) bool
 }
 
+// jitter returns a random duration below limit.
+func jitter(s scheduler, limit time.Duration) time.Duration {
+	return time.Duration(s.random(uint64(limit)))
+}
+
 type goroutines struct{}
 
 func (goroutines) now() time.Time { return time.Now() }

@@ -47,38 +47,38 @@ func wantsSticky(pod Reference, r *ipam.Request) bool {
 
 // stickyClaims returns the claim of each sticky request, or nil. A claim is named after the interface
 // that first used it, and follows its network when the pod's list of networks changes.
-func (a *Allocator) stickyClaims(ctx context.Context, pod Reference, requests []ipam.Request, all []*assignment) ([]*Claim, error) {
+func (k *claimKeeper) stickyClaims(ctx context.Context, pod Reference, requests []ipam.Request, all []*assignment) ([]*Claim, error) {
 	m := &claimMatcher{pod: pod, requests: slices.Clone(requests), claims: make([]*Claim, len(requests))}
 	if m.complete() {
 		return m.claims, nil
 	}
-	m.busy = a.claimsInUse(pod, all)
+	m.busy = k.claimsInUse(pod, all)
 	if slices.ContainsFunc(requests, func(r ipam.Request) bool { return r.VM && r.Sticky }) {
-		return m.claims, a.vmClaims(ctx, m)
+		return m.claims, k.vmClaims(ctx, m)
 	}
-	if err := a.matchNamed(ctx, m); err != nil {
+	if err := k.matchNamed(ctx, m); err != nil {
 		return nil, err
 	}
 	if m.complete() && !slices.ContainsFunc(m.claims, func(c *Claim) bool { return c != nil && len(c.OwnerReferences) == 0 }) {
 		return m.claims, nil
 	}
-	p, err := findPod(ctx, a.cfg.Store, pod)
+	p, err := findPod(ctx, k.store, pod)
 	if err == nil {
 		kind := p.Controller.Kind
-		err = a.matchRest(ctx, m, kind == statefulSet || kind == "") // an orphaned pod has no controller
+		err = k.matchRest(ctx, m, kind == statefulSet || kind == "") // an orphaned pod has no controller
 	}
 	if err != nil || p.Controller.Kind != statefulSet {
 		return m.claims, err
 	}
-	return m.claims, cmp.Or(a.sched.each(len(requests), func(i int) error { return a.ensureClaim(ctx, m, i, p.Controller) })...)
+	return m.claims, cmp.Or(k.sched.each(len(requests), func(i int) error { return k.ensureClaim(ctx, m, i, p.Controller) })...)
 }
 
 // matchNamed serves the requests that allow an address of the claim that is named after their interface.
-func (a *Allocator) matchNamed(ctx context.Context, m *claimMatcher) error {
+func (k *claimKeeper) matchNamed(ctx context.Context, m *claimMatcher) error {
 	claims := make([]Claim, len(m.requests))
-	err := cmp.Or(a.sched.each(len(claims), func(i int) (err error) {
+	err := cmp.Or(k.sched.each(len(claims), func(i int) (err error) {
 		if m.open(i) {
-			claims[i], err = a.cfg.Store.Claim(ctx, m.pod.Namespace, stickyName(m.pod.Name, m.requests[i].Interface))
+			claims[i], err = k.store.Claim(ctx, m.pod.Namespace, stickyName(m.pod.Name, m.requests[i].Interface))
 		}
 		if errors.Is(err, ErrMissing) {
 			return nil
@@ -91,9 +91,9 @@ func (a *Allocator) matchNamed(ctx context.Context, m *claimMatcher) error {
 }
 
 // matchRest serves the other requests, best match first. With list, it reads all claims of the namespace.
-func (a *Allocator) matchRest(ctx context.Context, m *claimMatcher, list bool) (err error) {
+func (k *claimKeeper) matchRest(ctx context.Context, m *claimMatcher, list bool) (err error) {
 	if list && !m.complete() {
-		m.found, err = a.cfg.Store.Claims(ctx, m.pod.Namespace)
+		m.found, err = k.store.Claims(ctx, m.pod.Namespace)
 	}
 	for _, fits := range []func(ipam.Range, netip.Addr) bool{allows, ipam.Range.InSubnet} {
 		m.assign(true, fits)
@@ -104,10 +104,10 @@ func (a *Allocator) matchRest(ctx context.Context, m *claimMatcher, list bool) (
 }
 
 // claimsInUse returns, by claim name, the interfaces that a running pod or a migrating guest already has.
-func (a *Allocator) claimsInUse(pod Reference, assignments []*assignment) map[string]string {
+func (k *claimKeeper) claimsInUse(pod Reference, assignments []*assignment) map[string]string {
 	busy := map[string]string{}
-	for _, h := range a.holds(func(h *hold) bool { return h.holder.Pod == pod && h.lease.Spec.Claim != nil }) {
-		if v, _ := a.check(h.holder, h.addr); v == used {
+	for _, h := range k.node.holds(func(h *hold) bool { return h.holder.Pod == pod && h.lease.Spec.Claim != nil }) {
+		if v, _ := k.node.check(h.holder, h.addr); v == used {
 			busy[h.lease.Spec.Claim.Name] = h.holder.Interface
 		}
 	}
@@ -121,26 +121,26 @@ func (a *Allocator) claimsInUse(pod Reference, assignments []*assignment) map[st
 
 // joinFormerClaim gives a StatefulSet's pod the address that its claim has kept since the network was
 // sticky. In a full range, the pod would otherwise wait for the operator to release it.
-func (a *Allocator) joinFormerClaim(ctx context.Context, s *assignment) bool {
+func (k *claimKeeper) joinFormerClaim(ctx context.Context, s *assignment) bool {
 	pod := s.holder.Pod
 	if s.claim != nil || !strings.HasSuffix(strings.TrimRight(pod.Name, "0123456789"), "-") {
 		return false
 	}
-	c, err := a.cfg.Store.Claim(ctx, pod.Namespace, stickyName(pod.Name, s.request.Interface))
+	c, err := k.store.Claim(ctx, pod.Namespace, stickyName(pod.Name, s.request.Interface))
 	i := slices.IndexFunc(c.Addresses(), s.from.Contains)
 	if err != nil || i < 0 || c.Spec.Network != s.request.CNIName {
 		return false
 	}
 	s.claim = c.reference()
-	return a.join(ctx, s, c.Addresses()[i]) == nil
+	return k.node.join(ctx, s, c.Addresses()[i]) == nil
 }
 
 // ensureClaim creates the claim of request i, or gives it an owner if it has lost its own to a restore
 // or to --cascade=orphan.
-func (a *Allocator) ensureClaim(ctx context.Context, m *claimMatcher, i int, owner metav1.OwnerReference) error {
+func (k *claimKeeper) ensureClaim(ctx context.Context, m *claimMatcher, i int, owner metav1.OwnerReference) error {
 	r := &m.requests[i]
 	if c := m.claims[i]; c != nil && len(c.OwnerReferences) == 0 {
-		if owned, err := a.cfg.Store.SetClaimOwner(ctx, c.OwnedBy(owner)); err == nil { // otherwise the operator or the next pod does it
+		if owned, err := k.store.SetClaimOwner(ctx, c.OwnedBy(owner)); err == nil { // otherwise the operator or the next pod does it
 			m.claims[i] = &owned
 		}
 	}
@@ -153,12 +153,12 @@ func (a *Allocator) ensureClaim(ctx context.Context, m *claimMatcher, i int, own
 	}
 	want := Claim{ObjectMeta: metav1.ObjectMeta{Namespace: m.pod.Namespace, Name: name}, Spec: ClaimSpec{Network: r.CNIName, Interface: r.Interface}}
 	var c Claim
-	_, err := a.retry(ctx, func() (err error) {
-		c, err = a.cfg.Store.CreateClaim(ctx, want.OwnedBy(owner))
+	_, err := k.node.retry(ctx, func() (err error) {
+		c, err = k.store.CreateClaim(ctx, want.OwnedBy(owner))
 		return err
 	})
 	if errors.Is(err, ErrExists) {
-		c, err = a.cfg.Store.Claim(ctx, m.pod.Namespace, name)
+		c, err = k.store.Claim(ctx, m.pod.Namespace, name)
 	}
 	m.claims[i] = &c
 	return err
@@ -215,4 +215,35 @@ func (c Claim) fits(r *ipam.Request, fits func(ipam.Range, netip.Addr) bool) boo
 	return fits == nil || slices.ContainsFunc(c.Addresses(), func(addr netip.Addr) bool {
 		return slices.ContainsFunc(r.Ranges, func(from ipam.Range) bool { return !from.Outside && fits(from, addr) })
 	})
+}
+
+// claimOf returns the claim that keeps the addresses of an answered request, or the zero Claim.
+func (k *claimKeeper) claimOf(ctx context.Context, u Use) (Claim, error) {
+	r := &u.Request
+	if r.Claim == "" && !wantsSticky(u.Pod, r) {
+		return Claim{}, nil
+	}
+	keeps := func(c Claim) bool {
+		return slices.ContainsFunc(u.Result.Addresses, func(got ipam.Address) bool { return slices.Contains(c.Addresses(), got.Address.Addr()) })
+	}
+	c, err := k.store.Claim(ctx, u.Pod.Namespace, cmp.Or(r.Claim, stickyName(u.Pod.Name, r.Interface)))
+	switch {
+	case err != nil && !errors.Is(err, ErrMissing):
+		return Claim{}, err
+	case r.Claim != "" || c.Spec.Network == r.CNIName && keeps(c):
+		return c, nil
+	}
+	m := claimMatcher{pod: u.Pod}
+	if r.VM {
+		p, err := findPod(ctx, k.store, u.Pod)
+		if err != nil {
+			return Claim{}, err
+		}
+		m.pod.Name = p.Controller.Name
+	}
+	all, err := k.store.Claims(ctx, u.Pod.Namespace)
+	if i := slices.IndexFunc(all, func(c Claim) bool { return m.belongs(c, r, false) && keeps(c) }); i >= 0 {
+		return all[i], nil
+	}
+	return Claim{}, err
 }

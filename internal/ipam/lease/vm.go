@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weftnet/weft/api/v1alpha1"
 	"github.com/weftnet/weft/internal/ipam"
 )
 
@@ -118,19 +117,4 @@ func (a *Allocator) joinGuest(ctx context.Context, assignments []*assignment) (j
 		joined = append(joined, s.from.Requested)
 	}
 	return joined, nil
-}
-
-// shareVMs labels the leases of VMs that started under Weft 0.2.0, so that a migration's target can join them.
-func (a *Allocator) shareVMs(ctx context.Context, uses []Use) error {
-	for _, h := range a.holds(func(h *hold) bool { return h.lease.Spec.Claim == nil && !shared(h.lease) && !h.lost }) {
-		if !slices.ContainsFunc(uses, func(u Use) bool { return u.Request.VM && slices.Contains(u.Request.Tokens, h.holder.Token) }) {
-			continue
-		}
-		l := withHolders(h.lease, h.lease.Spec.Holders)
-		l.Labels[v1alpha1.SharedLabel] = ""
-		if _, err := a.cfg.Store.Update(ctx, l); err != nil {
-			return fmt.Errorf("share the address of the VM in pod %s: %w", h.holder.Pod, err)
-		}
-	}
-	return nil
 }

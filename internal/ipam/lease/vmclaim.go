@@ -29,27 +29,27 @@ func (c Claim) fromExtensions(vm, ifName string) bool {
 }
 
 // vmClaims is stickyClaims for a launcher pod. The claims are named after its VirtualMachine and belong to it.
-func (a *Allocator) vmClaims(ctx context.Context, m *claimMatcher) error {
+func (k *claimKeeper) vmClaims(ctx context.Context, m *claimMatcher) error {
 	for i, r := range m.requests {
 		m.requests[i].Sticky = r.Sticky && r.VM
 	}
-	p, err := findPod(ctx, a.cfg.Store, m.pod)
+	p, err := findPod(ctx, k.store, m.pod)
 	if err != nil || p.Controller.Kind != vmiKind {
 		return err
 	}
 	m.pod.Name = p.Controller.Name
-	if err := a.matchNamed(ctx, m); err != nil {
+	if err := k.matchNamed(ctx, m); err != nil {
 		return err
 	}
-	if err := a.matchRest(ctx, m, true); err != nil {
+	if err := k.matchRest(ctx, m, true); err != nil {
 		return err
 	}
-	vm, err := a.cfg.Store.VM(ctx, m.pod.Namespace, p.Controller)
+	vm, err := k.store.VM(ctx, m.pod.Namespace, p.Controller)
 	if errors.Is(err, ErrMissing) {
 		return nil // nothing outlives this VMI
 	}
 	for i := 0; i < len(m.requests) && err == nil; i++ {
-		err = a.ensureClaim(ctx, m, i, vm)
+		err = k.ensureClaim(ctx, m, i, vm)
 		if err == nil && m.claims[i] != nil {
 			err = m.claims[i].checkOwner(vm, p.Controller)
 		}

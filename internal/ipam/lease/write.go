@@ -36,15 +36,11 @@ func (a *Allocator) retry(ctx context.Context, write func() error) (unanswered b
 		if attempt == writeAttempts-1 {
 			break
 		}
-		if waited := a.sched.pause(ctx, pause+a.jitter(pause/4)); !waited {
+		if waited := a.sched.pause(ctx, pause+jitter(a.sched, pause/4)); !waited {
 			break
 		}
 	}
 	return true, err
-}
-
-func (a *Allocator) jitter(limit time.Duration) time.Duration {
-	return time.Duration(a.sched.random(uint64(limit)))
 }
 
 // put writes a lease that has the assignment's holder, and fills the assignment if the write was applied.

@@ -1,0 +1,225 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weftnet/weft/api/v1alpha1"
+	"github.com/weftnet/weft/internal/ipam"
+	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/wake"
+)
+
+const (
+	// A conflict is reported once it has lasted conflictGrace, because a stale holder's agent removes it
+	// sooner. A stale lease without holders lasts until the operator's next sweep.
+	conflictGrace     = 5 * time.Second
+	idleConflictGrace = 2 * time.Minute
+	conflictInterval  = time.Hour // between reports; the alert WeftAddressConflict relies on it
+)
+
+// healer recreates the missing leases of a node's running interfaces, and decides when to try.
+type healer struct {
+	node  *Allocator
+	sched scheduler
+	log   *slog.Logger
+	// conflicts holds since when each conflict has lasted, by an interface's first token. Allocator.mu guards it.
+	conflicts map[string]time.Time
+
+	mu      sync.Mutex // may be taken while Allocator.mu is held, but not the reverse
+	at      time.Time  // of the next restoreAll
+	relist  bool       // the node's holds may lack changes that only a list shows
+	backoff time.Duration
+}
+
+func newHealer(node *Allocator) *healer {
+	return &healer{node: node, sched: node.sched, log: node.cfg.Log, at: node.sched.now(), relist: true}
+}
+
+// next returns the time of the next restoreAll.
+func (he *healer) next() time.Time {
+	he.mu.Lock()
+	defer he.mu.Unlock()
+	return he.at
+}
+
+// restoreIn schedules restoreAll, unless it is due earlier.
+func (he *healer) restoreIn(d time.Duration) {
+	he.mu.Lock()
+	defer he.mu.Unlock()
+	if at := he.sched.now().Add(d); at.Before(he.at) {
+		he.at = at
+		he.node.wake.Raise()
+	}
+}
+
+// relistIn is restoreIn for a run that starts with a list.
+func (he *healer) relistIn(d time.Duration) {
+	he.mu.Lock()
+	he.relist = true
+	he.mu.Unlock()
+	he.restoreIn(d)
+}
+
+// restoreIfDue runs restoreAll, and schedules the retry after an error. A retry starts with a list, so
+// that a server that still fails gets one request and not one per lease.
+func (he *healer) restoreIfDue(ctx context.Context) {
+	due, relist := he.begin()
+	if !due {
+		return
+	}
+	err := he.restoreAll(ctx, relist)
+	if err != nil && !errors.Is(err, ErrInUse) && ctx.Err() == nil {
+		he.log.WarnContext(ctx, "cannot reconcile this node's address leases; retrying", "error", err)
+	}
+	if err == nil {
+		he.backoff = 0
+		return
+	}
+	backoff := wake.Backoff{Min: time.Second, Max: time.Minute, Last: he.backoff}
+	if e, ok := errors.AsType[*rest.Error](err); ok && (e.Status == nil && !e.TimedOut || rest.Code(err) == http.StatusNotFound) {
+		backoff.Max = 2 * releaseRetry // retries cost little while the server is unreachable or lacks the CRD
+	}
+	he.backoff = backoff.Next()
+	he.relistIn(he.backoff - jitter(he.sched, he.backoff/2))
+}
+
+// begin takes the scheduled restoreAll, if it is due.
+func (he *healer) begin() (due, relist bool) {
+	he.mu.Lock()
+	defer he.mu.Unlock()
+	now := he.sched.now()
+	if now.Before(he.at) {
+		return false, false
+	}
+	relist = he.relist
+	he.relist = false
+	he.at = now.Add(never)
+	return true, relist
+}
+
+// restoreAll leases the addresses in the node's records that have no lease in their network's space.
+func (he *healer) restoreAll(ctx context.Context, relist bool) error {
+	uses := he.node.readUses(ctx)
+	if relist {
+		if err := he.list(ctx); err != nil {
+			return err
+		}
+	}
+	he.node.forgetNetworks()
+	return errors.Join(he.shareVMs(ctx, uses), he.restoreMissing(ctx, uses))
+}
+
+// list does for all of the node's leases what Observe does for one.
+func (he *healer) list(ctx context.Context) error {
+	before := he.node.holds(func(*hold) bool { return true })
+	leases, err := he.node.cfg.Store.List(ctx, he.node.cfg.Node)
+	if err != nil {
+		return err
+	}
+	he.node.mu.Lock()
+	defer he.node.mu.Unlock()
+	for _, h := range before {
+		h.lost = h.lost || !slices.ContainsFunc(leases, func(l *Lease) bool { return l.Name == h.name && slices.Contains(l.Spec.Holders, h.holder) })
+	}
+	for _, l := range leases {
+		he.node.rememberAll(l)
+	}
+	return nil
+}
+
+// restoreMissing restores the uses that lack a hold for one of their addresses.
+func (he *healer) restoreMissing(ctx context.Context, uses []Use) error {
+	type entry struct{ name, token string }
+	present := map[entry]bool{}
+	for _, h := range he.node.holds(func(h *hold) bool { return !h.lost }) {
+		present[entry{h.name, h.holder.Token}] = true
+	}
+	lost := slices.DeleteFunc(uses, func(u Use) bool {
+		return slices.EqualFunc(u.Request.Tokens, u.Result.Addresses, func(token string, got ipam.Address) bool {
+			return present[entry{Name(u.Request.Space, got.Address.Addr()), token}]
+		})
+	})
+	errs := he.sched.each(len(lost), func(i int) error { return he.restore(ctx, lost[i]) })
+	for _, i := range he.lastingConflicts(lost, errs) {
+		he.log.ErrorContext(ctx, "a pod's address is leased to another interface; delete this pod to end the conflict",
+			"pod", lost[i].Pod.String(), "error", errs[i])
+		if he.node.cfg.Conflict != nil {
+			he.node.cfg.Conflict(lost[i], errs[i])
+		}
+	}
+	return cmp.Or(errs...)
+}
+
+// restore creates the leases of a running interface.
+func (he *healer) restore(ctx context.Context, u Use) error {
+	if !he.live(u) {
+		return nil
+	}
+	err := he.node.verify(ctx, u, true)
+	if !he.live(u) || errors.Is(err, errSettled) {
+		return nil
+	}
+	if err == nil {
+		he.log.WarnContext(ctx, "created the missing lease of an address in use", "pod", u.Pod.String(), "interface", u.Request.Interface)
+	}
+	return err
+}
+
+// lastingConflicts takes the result of restoring each use, and returns the indices of those to report.
+func (he *healer) lastingConflicts(uses []Use, errs []error) (report []int) {
+	he.node.mu.Lock()
+	defer he.node.mu.Unlock()
+	now := he.sched.now()
+	conflicts := map[string]time.Time{}
+	for i, u := range uses {
+		e, ok := errors.AsType[inUseError](errs[i])
+		if !ok {
+			continue
+		}
+		since := cmp.Or(he.conflicts[u.Request.Tokens[0]], now)
+		grace := conflictGrace
+		if len(e.lease.Spec.Holders) == 0 {
+			grace = idleConflictGrace
+		}
+		if now.Sub(since) >= grace {
+			since = now.Add(conflictInterval)
+			report = append(report, i)
+			he.node.stats.Conflicts++
+		}
+		conflicts[u.Request.Tokens[0]] = since
+	}
+	he.conflicts = conflicts
+	return report
+}
+
+// live reports whether the record still has a use. A successor may have replaced its holder otherwise.
+func (he *healer) live(u Use) bool {
+	state, err := he.node.cfg.Check(he.node.holder("", u.Owner, &u.Request, 0), u.Result.Addresses[0].Address.Addr())
+	return err == nil && state == ipam.TokenLive
+}
+
+// shareVMs labels the leases of VMs that started under Weft 0.2.0, so that a migration's target can join them.
+func (he *healer) shareVMs(ctx context.Context, uses []Use) error {
+	for _, h := range he.node.holds(func(h *hold) bool { return h.lease.Spec.Claim == nil && !shared(h.lease) && !h.lost }) {
+		if !slices.ContainsFunc(uses, func(u Use) bool { return u.Request.VM && slices.Contains(u.Request.Tokens, h.holder.Token) }) {
+			continue
+		}
+		l := withHolders(h.lease, h.lease.Spec.Holders)
+		l.Labels[v1alpha1.SharedLabel] = ""
+		if _, err := he.node.cfg.Store.Update(ctx, l); err != nil {
+			return fmt.Errorf("share the address of the VM in pod %s: %w", h.holder.Pod, err)
+		}
+	}
+	return nil
+}
