@@ -85,7 +85,7 @@ func New(o Options, log *slog.Logger) (*Manager, error) {
 	m.watch = WatchLeases(o.Cluster.API(), o.Config.NodeName, m.Allocator, log)
 	if o.Config.IPAM.TakeOverWhereabouts {
 		m.gate = takeover.NewGate(store.Client(), m.markFile(), log)
-		m.gate.OnOpen = m.Reconnected // the addresses of whereabouts networks now need leases
+		m.gate.OnOpen = m.UsesChanged // the addresses of whereabouts networks now need leases
 	}
 	m.metrics = o.Metrics.IPAM(m.Stats)
 	o.Cluster.NotifyNADs(m.setNAD)
@@ -111,7 +111,7 @@ func (m *Manager) Run(ctx context.Context) error {
 		case <-ctx.Done():
 		case <-m.cluster.Synced():
 			if slices.ContainsFunc(m.cluster.Pods(), func(p *informers.Pod) bool { return p.Launcher }) {
-				m.Reconnected() // the first list may not have known which pods are launchers
+				m.UsesChanged() // the first run may not have known which pods are launchers
 			}
 		}
 	})

@@ -76,7 +76,7 @@ func TestBrokenServer(t *testing.T) {
 }
 
 func TestListBackoff(t *testing.T) {
-	for code, want := range map[int][2]int32{0: {150, 310}, 404: {150, 310}, 403: {10, 30}} {
+	for code, want := range map[int][2]int32{0: {10, 30}, 404: {10, 30}, 403: {10, 30}} {
 		synctest.Test(t, func(t *testing.T) {
 			server := &brokenServer{code: code}
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -26,6 +25,11 @@ const (
 	conflictGrace     = 5 * time.Second
 	idleConflictGrace = 2 * time.Minute
 	conflictInterval  = time.Hour // between reports; the alert WeftAddressConflict relies on it
+
+	// The time between failed runs doubles up to maxHealPause.
+	minHealPause = time.Second
+	refusedPause = 15 * time.Second // the least after an error that only an administrator can end
+	maxHealPause = time.Minute
 )
 
 // healer recreates the missing leases of a node's running interfaces, and decides when to try.
@@ -36,10 +40,13 @@ type healer struct {
 	// conflicts holds since when each conflict has lasted, by an interface's first token. Allocator.mu guards it.
 	conflicts map[string]time.Time
 
-	mu      sync.Mutex // may be taken while Allocator.mu is held, but not the reverse
-	at      time.Time  // of the next restoreAll
-	relist  bool       // the node's holds may lack changes that only a list shows
-	backoff time.Duration
+	mu     sync.Mutex // may be taken while Allocator.mu is held, but not the reverse
+	at     time.Time  // of the next restoreAll
+	relist bool       // the node's holds may lack changes that only a list shows
+	// notBefore ends a pause that events do not shorten. A server that deletes leases one by one and
+	// refuses new ones would otherwise get requests after every deletion.
+	notBefore time.Time
+	backoff   time.Duration
 }
 
 func newHealer(node *Allocator) *healer {
@@ -53,11 +60,15 @@ func (he *healer) next() time.Time {
 	return he.at
 }
 
-// restoreIn schedules restoreAll, unless it is due earlier.
+// restoreIn schedules restoreAll, unless it is due earlier or a pause lasts longer.
 func (he *healer) restoreIn(d time.Duration) {
 	he.mu.Lock()
 	defer he.mu.Unlock()
-	if at := he.sched.now().Add(d); at.Before(he.at) {
+	at := he.sched.now().Add(d)
+	if at.Before(he.notBefore) {
+		at = he.notBefore
+	}
+	if at.Before(he.at) {
 		he.at = at
 		he.node.wake.Raise()
 	}
@@ -71,8 +82,24 @@ func (he *healer) relistIn(d time.Duration) {
 	he.restoreIn(d)
 }
 
-// restoreIfDue runs restoreAll, and schedules the retry after an error. A retry starts with a list, so
-// that a server that still fails gets one request and not one per lease.
+// awaitList postpones all runs until resume, and leaves the first list to the caller.
+func (he *healer) awaitList() {
+	he.mu.Lock()
+	defer he.mu.Unlock()
+	he.relist = false
+	he.notBefore = he.sched.now().Add(never)
+	he.at = he.notBefore
+}
+
+// resume ends a pause, because the server has answered a list.
+func (he *healer) resume() {
+	he.mu.Lock()
+	he.notBefore = time.Time{}
+	he.mu.Unlock()
+	he.restoreIn(restoreDelay)
+}
+
+// restoreIfDue runs restoreAll, and schedules the retry after an error.
 func (he *healer) restoreIfDue(ctx context.Context) {
 	due, relist := he.begin()
 	if !due {
@@ -82,16 +109,29 @@ func (he *healer) restoreIfDue(ctx context.Context) {
 	if err != nil && !errors.Is(err, ErrInUse) && ctx.Err() == nil {
 		he.log.WarnContext(ctx, "cannot reconcile this node's address leases; retrying", "error", err)
 	}
+	he.end(err)
+}
+
+// end schedules the retry of a run that failed.
+func (he *healer) end(err error) {
+	he.mu.Lock()
+	defer he.mu.Unlock()
 	if err == nil {
 		he.backoff = 0
 		return
 	}
-	backoff := wake.Backoff{Min: time.Second, Max: time.Minute, Last: he.backoff}
-	if e, ok := errors.AsType[*rest.Error](err); ok && (e.Status == nil && !e.TimedOut || rest.Code(err) == http.StatusNotFound) {
-		backoff.Max = 2 * releaseRetry // retries cost little while the server is unreachable or lacks the CRD
+	backoff := wake.Backoff{Min: minHealPause, Max: maxHealPause, Last: he.backoff}
+	if rest.Classify(err) == rest.Permanent {
+		backoff.Min = refusedPause
 	}
 	he.backoff = backoff.Next()
-	he.relistIn(he.backoff - jitter(he.sched, he.backoff/2))
+	retry := he.sched.now().Add(he.backoff - jitter(he.sched, he.backoff/2))
+	if serverFailed(err) {
+		he.notBefore = retry
+	}
+	if serverFailed(err) || retry.Before(he.at) {
+		he.at = retry
+	}
 }
 
 // begin takes the scheduled restoreAll, if it is due.
@@ -113,11 +153,12 @@ func (he *healer) restoreAll(ctx context.Context, relist bool) error {
 	uses := he.node.readUses(ctx)
 	if relist {
 		if err := he.list(ctx); err != nil {
+			he.relistIn(never) // with the retry
 			return err
 		}
 	}
 	he.node.forgetNetworks()
-	return errors.Join(he.shareVMs(ctx, uses), he.restoreMissing(ctx, uses))
+	return worst(he.shareVMs(ctx, uses), he.restoreMissing(ctx, uses))
 }
 
 // list does for all of the node's leases what Observe does for one.
@@ -127,6 +168,12 @@ func (he *healer) list(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	he.merge(before, leases)
+	return nil
+}
+
+// merge takes a list of the node's leases. It marks those of the earlier holds as lost that the list lacks.
+func (he *healer) merge(before []*hold, leases []*Lease) {
 	he.node.mu.Lock()
 	defer he.node.mu.Unlock()
 	for _, h := range before {
@@ -135,7 +182,6 @@ func (he *healer) list(ctx context.Context) error {
 	for _, l := range leases {
 		he.node.rememberAll(l)
 	}
-	return nil
 }
 
 // restoreMissing restores the uses that lack a hold for one of their addresses.
@@ -150,7 +196,19 @@ func (he *healer) restoreMissing(ctx context.Context, uses []Use) error {
 			return present[entry{Name(u.Request.Space, got.Address.Addr()), token}]
 		})
 	})
-	errs := he.sched.each(len(lost), func(i int) error { return he.restore(ctx, lost[i]) })
+	var errs []error
+	if len(lost) > 1 {
+		// One use goes first, so that a server in trouble gets the requests for one. It is a random one, so
+		// that a use that always fails does not hold up the others.
+		first := he.sched.random(uint64(len(lost)))
+		lost[0], lost[first] = lost[first], lost[0]
+		errs = append(errs, he.restore(ctx, lost[0]))
+		if serverFailed(errs[0]) {
+			return errs[0]
+		}
+	}
+	others := lost[len(errs):]
+	errs = append(errs, he.sched.each(len(others), func(i int) error { return he.restore(ctx, others[i]) })...)
 	for _, i := range he.lastingConflicts(lost, errs) {
 		he.log.ErrorContext(ctx, "a pod's address is leased to another interface; delete this pod to end the conflict",
 			"pod", lost[i].Pod.String(), "error", errs[i])
@@ -158,7 +216,20 @@ func (he *healer) restoreMissing(ctx context.Context, uses []Use) error {
 			he.node.cfg.Conflict(lost[i], errs[i])
 		}
 	}
+	return worst(errs...)
+}
+
+// worst returns the first error for which serverFailed is true, or else the first error.
+func worst(errs ...error) error {
+	if i := slices.IndexFunc(errs, serverFailed); i >= 0 {
+		return errs[i]
+	}
 	return cmp.Or(errs...)
+}
+
+// serverFailed is false for success, and for an error that concerns only one interface.
+func serverFailed(err error) bool {
+	return err != nil && !errors.Is(err, ErrInUse) && !errors.Is(err, ErrInvalid)
 }
 
 // restore creates the leases of a running interface.

@@ -14,13 +14,16 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/internal/ipam"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 const (
 	// podGrace is how long the pod of a holder without a record must have been gone.
 	podGrace     = 2 * time.Minute
 	pollInterval = 15 * time.Second // for such pods, and for unreadable records
-	releaseRetry = 2 * time.Second
+	// The time between failed releases of an address doubles between these limits.
+	releaseRetry    = 2 * time.Second
+	maxReleaseRetry = 30 * time.Second
 )
 
 type holdKey struct {
@@ -39,12 +42,13 @@ type hold struct {
 }
 
 type holdState struct {
-	due              time.Time // of the next check; zero if only a changed record can release it
-	ended            time.Time // when the pod was first seen to be gone
-	waiting, failing bool
-	picked           bool // this process chose the address for this holder
-	dropping         bool
-	lost             bool // a later version of the lease lacks the holder, or the lease is gone
+	due      time.Time // of the next check; zero if only a changed record can release it
+	ended    time.Time // when the pod was first seen to be gone
+	failures int       // of the last checks or releases in a row
+	waiting  bool
+	picked   bool // this process chose the address for this holder
+	dropping bool
+	lost     bool // a later version of the lease lacks the holder, or the lease is gone
 }
 
 // remember records that l has a holder of this node. The caller holds mu, and arranges for a check.
@@ -134,11 +138,15 @@ func (a *Allocator) Changed(record string) {
 
 // recheck makes Run check the leases of a record, or all leases for "".
 func (a *Allocator) recheck(record string) {
+	a.recheckIf(func(h *hold) bool { return record == "" || h.holder.Record == record })
+}
+
+func (a *Allocator) recheckIf(match func(*hold) bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	now := a.sched.now()
 	for _, h := range a.held {
-		if record == "" || h.holder.Record == record {
+		if match(h) {
 			h.due = now
 			a.wake.Raise()
 		}
@@ -164,12 +172,10 @@ func (a *Allocator) releaseIfUnused(ctx context.Context, h *hold) error {
 	if err == nil && v == unproven {
 		v, err = a.checkPod(ctx, h)
 	}
-	delay := pollInterval
 	if err == nil && v == unused {
-		delay = releaseRetry
 		err = a.drop(ctx, h)
 	}
-	firstFailure := a.reschedule(h, v, err != nil, delay)
+	firstFailure := a.reschedule(h, v, err != nil)
 	if firstFailure && ctx.Err() == nil {
 		a.cfg.Log.WarnContext(ctx, "cannot check or release an address; keeping it and retrying", "address", h.addr, "pod", h.holder.Pod.String(), "error", err)
 	}
@@ -180,11 +186,19 @@ func (a *Allocator) releaseIfUnused(ctx context.Context, h *hold) error {
 }
 
 // reschedule records the outcome of a check, and reports whether it is the first of a series of failures.
-func (a *Allocator) reschedule(h *hold, v verdict, failed bool, delay time.Duration) bool {
+func (a *Allocator) reschedule(h *hold, v verdict, failed bool) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	first := failed && !h.failing
-	h.failing = failed
+	delay := pollInterval
+	if v == unused {
+		delay = wake.Backoff{Min: releaseRetry, Max: maxReleaseRetry}.Delay(h.failures)
+		delay -= jitter(a.sched, delay/4)
+	}
+	if failed {
+		h.failures++
+	} else {
+		h.failures = 0
+	}
 	h.waiting = failed || v == unproven && !h.ended.IsZero()
 	switch {
 	case !failed && v == unused:
@@ -192,7 +206,7 @@ func (a *Allocator) reschedule(h *hold, v verdict, failed bool, delay time.Durat
 	case h.due.IsZero() && (failed || v == unproven):
 		h.due = a.sched.now().Add(delay)
 	}
-	return first
+	return h.failures == 1
 }
 
 // verdict is what the node's records show about a holder.

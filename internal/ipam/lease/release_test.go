@@ -75,7 +75,7 @@ func TestDelDuringOutage(t *testing.T) {
 	w.leasesAfter(10*time.Minute, 2)
 	w.startAgent(w.a)
 	w.leasesAfter(time.Second, 1)
-	w.b.partitioned = false
+	w.reconnect(w.b)
 	w.leasesAfter(requestTimeout+releaseRetry, 0)
 }
 

@@ -71,7 +71,7 @@ func (a *Allocator) checkOwn(ctx context.Context, s *assignment, addr netip.Addr
 	if _, err := a.cfg.Store.Get(ctx, name); !errors.Is(err, ErrMissing) {
 		return cmp.Or(err, ErrExists)
 	}
-	a.Reconnected()
+	a.healer.relistIn(restoreDelay)
 	return fmt.Errorf("%w: another interface on node %s has %s; its lease is being recreated", ErrInUse, a.cfg.Node, addr)
 }
 

@@ -46,10 +46,19 @@ func (a *Allocator) step(ctx context.Context) time.Time {
 	return next
 }
 
-// Reconnected makes Run list the node's leases soon. Call it when Observe may have missed a change.
-func (a *Allocator) Reconnected() {
-	a.healer.relistIn(time.Second - jitter(a.sched, time.Second/2))
+// AwaitList keeps Run from listing the node's leases at its start, and makes it wait for Listed instead.
+func (a *Allocator) AwaitList() { a.healer.awaitList() }
+
+// Listed reports all leases with this node's label. The watch calls it whenever it starts again, because
+// Observe may have missed changes. Failed work is retried at once, since the server is back.
+func (a *Allocator) Listed(leases []*Lease) {
+	a.healer.merge(a.holds(func(*hold) bool { return true }), leases)
+	a.recheckIf(func(h *hold) bool { return h.failures > 0 })
+	a.healer.resume()
 }
+
+// UsesChanged reports that Config.InUse has a new result although no record has changed.
+func (a *Allocator) UsesChanged() { a.healer.restoreIn(restoreDelay) }
 
 // Resync lists the node's leases, recreates lost ones and releases unused ones. It is for callers that
 // do not use Run.

@@ -95,6 +95,9 @@ func send[T any](ctx context.Context, s simStore, verb string, apply func() (T, 
 func (s simStore) write(ctx context.Context, verb string, l *Lease, apply func(context.Context, *Lease) (*Lease, error)) (*Lease, error) {
 	w := s.w
 	return send(ctx, s, verb, func() (*Lease, error) {
+		if w.refusal != nil {
+			return nil, w.refusal
+		}
 		sent, before := *l, w.mem.leases[l.Name]
 		if before != nil {
 			switch string(w.without) {

@@ -44,8 +44,10 @@ type world struct {
 	faulty bool
 	// reliable turns off the faults of requests and nodes, after which agents list their leases.
 	reliable bool
-	script   func(verb string) fault
-	without  safeguard
+	// refusal, if set, is the server's answer to every write.
+	refusal error
+	script  func(verb string) fault
+	without safeguard
 
 	closed              bool
 	violation           error
@@ -190,7 +192,9 @@ func (w *world) startAgent(n *simNode) {
 		w.showNetwork(other)
 	}
 	n.network = w.network
+	a.AwaitList()
 	a.SetNetwork(n.network)
+	w.showLeases(n)
 }
 
 func (n *simNode) stopAgent() {
@@ -389,8 +393,19 @@ func (w *world) reconnect(n *simNode) {
 	n.partitioned = false
 	if n.agent != nil {
 		w.showNetwork(n)
-		n.agent.Reconnected()
+		w.showLeases(n)
 	}
+}
+
+// showLeases sends a node's watch the list with which it starts.
+func (w *world) showLeases(n *simNode) {
+	if n.partitioned {
+		return
+	}
+	a := n.agent
+	leases, _ := w.mem.List(context.Background(), n.name)
+	a.watchedAt = max(a.watchedAt+1, w.elapsed+latency)
+	w.after(a.watchedAt-w.elapsed, func() { a.Listed(leases) })
 }
 
 // notify sends a change of a lease to the watches of its nodes, late but in order. A partitioned node

@@ -58,11 +58,12 @@ func (c *Cache[O, T]) watch(ctx context.Context, o metav1.ListOptions) (apiwatch
 		return nil, errors.New("the CRD is missing") // one request per poll is enough
 	}
 	w, err := c.start(ctx, o, streamed)
-	switch {
-	case err == nil || !streamed:
+	if err == nil || !streamed {
 		c.record(ctx, "watch", err)
-	case utilnet.IsConnectionRefused(err) || apierrors.IsTooManyRequests(err):
-		err = errors.New(err.Error()) // the Reflector would retry these in a loop that ignores ctx
+	}
+	// The Reflector would retry these itself: a list in a loop that ignores ctx, and a watch without a list.
+	if (streamed || c.cfg.Relist > 0) && (utilnet.IsConnectionRefused(err) || apierrors.IsTooManyRequests(err)) {
+		err = errors.New(err.Error())
 	}
 	return w, err
 }

@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -64,14 +65,15 @@ type Config[O Object, T any] struct {
 	// Optional makes a missing CRD an empty list rather than an error, and is the interval at which to
 	// check for the CRD.
 	Optional time.Duration
+	// Relist, if set, makes the cache list again after every error, where it would otherwise resume its
+	// watch. When a watch that worked ends, it first waits for a random part of this time.
+	Relist time.Duration
 
 	// Changed is called for each added, updated or deleted object, and for all objects of each full list.
 	// Either row may be nil.
 	Changed func(name types.NamespacedName, old, now *T)
 	// Listed is called after each full list is stored, before Changed.
 	Listed func()
-	// Recovered is called when the watch works again after an error.
-	Recovered func()
 }
 
 // Timing holds a Cache's delays.
@@ -79,9 +81,10 @@ type Timing struct {
 	Backoff wake.Backoff // between attempts; jittered because all nodes reconnect together
 	// Start bounds the wait for a watch's headers, or for the first event of a streamed list. Without it, a
 	// load balancer in front of a dead API server could stall a watch for minutes.
-	Start time.Duration
-	List  time.Duration // bounds a list that is not streamed
-	Poll  time.Duration // Config.Optional
+	Start  time.Duration
+	List   time.Duration // bounds a list that is not streamed
+	Poll   time.Duration // Config.Optional
+	Relist time.Duration // Config.Relist
 }
 
 // Cache follows one resource. It is safe for concurrent use, and empty until Run is called.
@@ -100,7 +103,8 @@ type Cache[O Object, T any] struct {
 	lastErr  error  // result of the last request
 	verb     string // verb of the last failed request
 	warnedAt time.Time
-	notFound int // consecutive 404s of an optional resource
+	notFound int  // consecutive 404s of an optional resource
+	watched  bool // a watch has started since the last call of spread
 }
 
 // New returns a Cache without contacting the server.
@@ -109,7 +113,7 @@ func New[O Object, T any](api *client.Client, cfg Config[O, T], log *slog.Logger
 		Client: api.Typed(cfg.Kind, cfg.Object, cfg.List), cfg: cfg, api: api, log: log, store: newStore(cfg),
 		Timing: Timing{
 			Backoff: wake.Backoff{Min: 250 * time.Millisecond, Max: 10 * time.Second, Jitter: 1},
-			Start:   15 * time.Second, List: time.Minute, Poll: cfg.Optional,
+			Start:   15 * time.Second, List: time.Minute, Poll: cfg.Optional, Relist: cfg.Relist,
 		},
 	}
 }
@@ -134,7 +138,7 @@ func (c *Cache[O, T]) Run(ctx context.Context) {
 		}
 		n := c.notFoundCount()
 		if n == 0 {
-			backoff.Wait(ctx)
+			wake.Pause(ctx, max(backoff.Next(), c.spread()))
 			continue
 		}
 		if n == missingAfter {
@@ -142,6 +146,17 @@ func (c *Cache[O, T]) Run(ctx context.Context) {
 		}
 		wake.Pause(ctx, wake.Backoff{Min: c.Timing.Poll, Max: c.Timing.Poll, Jitter: 0.5}.Delay(0))
 	}
+}
+
+// spread returns the random wait of Config.Relist, once for each watch that has worked.
+func (c *Cache[O, T]) spread() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.watched || c.Timing.Relist == 0 {
+		return 0
+	}
+	c.watched = false
+	return rand.N(c.Timing.Relist)
 }
 
 func (c *Cache[O, T]) notFoundCount() int {
@@ -180,13 +195,11 @@ func (c *Cache[O, T]) record(ctx context.Context, verb string, err error) {
 	}
 	c.notFound = 0
 	if err == nil {
+		c.watched = c.watched || verb == "watch"
 		// A successful list does not clear a watch error, such as a missing permission.
 		if before != nil && (verb == "watch" || c.verb == "list") {
 			c.lastErr = nil
 			c.log.InfoContext(ctx, "watch recovered", "what", c.cfg.What)
-			if c.cfg.Recovered != nil {
-				c.cfg.Recovered()
-			}
 		}
 		return
 	}

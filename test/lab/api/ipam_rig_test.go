@@ -34,7 +34,7 @@ type ipamRig struct {
 	requests  atomic.Int64 // of all allocators
 }
 
-func newIPAMRig(t *testing.T) *ipamRig {
+func newIPAMRig(t testing.TB) *ipamRig {
 	t.Helper()
 	r := &ipamRig{operatorWorld: newOperatorWorld(t), namespace: lab.Namespace(t)}
 	const dir = "--filename=../../../deploy/"

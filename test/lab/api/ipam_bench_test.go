@@ -1,0 +1,92 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package api_test
+
+import (
+	"flag"
+	"net"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/weftnet/weft/internal/ipam/lease"
+	"github.com/weftnet/weft/test/lab"
+)
+
+var leasesPerNode = flag.Int("leases", 10, "BenchmarkIPAMReconnect: the number of leases per node")
+
+// gate refuses connections while it is shut.
+type gate struct {
+	next http.RoundTripper
+	shut *atomic.Bool
+}
+
+func (g gate) RoundTrip(req *http.Request) (*http.Response, error) {
+	if g.shut.Load() {
+		return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
+	}
+	return g.next.RoundTrip(req)
+}
+
+// serverCPU returns the API server's CPU time in seconds.
+func (r *ipamRig) serverCPU() float64 {
+	metrics, err := r.kube.Discovery().RESTClient().Get().AbsPath("/metrics").DoRaw(r.t.Context())
+	r.must(err)
+	_, rest, _ := strings.Cut(string(metrics), "\nprocess_cpu_seconds_total ")
+	value, _, _ := strings.Cut(rest, "\n")
+	seconds, err := strconv.ParseFloat(value, 64)
+	r.must(err)
+	return seconds
+}
+
+// BenchmarkIPAMReconnect restarts the API server under the nodes' lease watches. It reports the server's CPU
+// time for their return, without what it uses for its own start and when idle, and the operator's memory per
+// lease. The nodes share connections, so TLS handshakes are not included.
+func BenchmarkIPAMReconnect(b *testing.B) {
+	const window = 40 * time.Second // longer than the longest pause of a watch
+	r, cp, n := newIPAMRig(b), lab.Cluster(b), *allocators
+	operatorKiB := func() int {
+		o := operate(b, "--enable-ipam", "--leader-election=false")
+		defer o.end(syscall.SIGTERM)
+		o.ready()
+		pause(b, 5*time.Second)
+		return o.anonymous()
+	}
+	empty := operatorKiB()
+	uses := make([][]lease.Use, n)
+	everyNode(n, func(i int) { uses[i] = r.leaseTo(i, *leasesPerNode) })
+	perLease := float64(operatorKiB()-empty) / float64(n**leasesPerNode)
+
+	var shut atomic.Bool
+	everyNode(n, func(i int) {
+		conn := r.agentConfig(nodeName(i))
+		conn.Wrap(func(next http.RoundTripper) http.RoundTripper { return gate{next, &shut} })
+		r.runAllocator(nodeName(i), conn, uses[i])
+	})
+	spent := func(d time.Duration) float64 {
+		before := r.serverCPU()
+		pause(b, d)
+		return r.serverCPU() - before
+	}
+	for b.Loop() {
+		pause(b, 5*time.Second)
+		shut.Store(true)
+		r.must(cp.End(b.Context(), lab.APIServer, syscall.SIGKILL))
+		r.must(cp.Start(lab.APIServer))
+		r.must(cp.Ready(b.Context()))
+		inTime(b, "the server's cache", func() error { return r.count(nodeName(0), *leasesPerNode) })
+		pause(b, 5*time.Second)
+		idle := 4 * spent(window/4)
+		r.requests.Store(0)
+		shut.Store(false)
+		b.ReportMetric(spent(window)-idle, "server-cpu-s")
+		b.ReportMetric(idle, "idle-cpu-s")
+		b.ReportMetric(float64(r.requests.Load())/float64(n), "requests/node")
+	}
+	b.ReportMetric(perLease, "operator-KiB/lease")
+}
