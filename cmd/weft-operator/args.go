@@ -30,6 +30,8 @@ Flags:
                            export the usage of address pools
   --deleted-node-delay TIME
                            how long a Node must be deleted before its addresses are reclaimed (10m)
+  --sticky-release-delay TIME
+                           how long a sticky address must be unneeded before it is released (1h)
   --enable-services        write the EndpointSlices of Services on secondary networks
   --enable-placement       label nodes with their host links, and add affinity, node selectors and
                            device requests to new pods; needs --webhook
@@ -90,6 +92,7 @@ func flagsOf(o *options) *flag.FlagSet {
 	flags.DurationVar(&c.Lease, "lease", c.Lease, "")
 	flags.DurationVar(&c.PollInterval, "look", c.PollInterval, "")
 	flags.DurationVar(&c.DeletedNodeDelay, "deleted-node-delay", c.DeletedNodeDelay, "")
+	flags.DurationVar(&c.StickyReleaseDelay, "sticky-release-delay", c.StickyReleaseDelay, "")
 	w := &c.Webhook
 	flags.BoolVar(&w.Enabled, "webhook", false, "")
 	flags.BoolVar(&w.Pods, "webhook-pods", false, "")

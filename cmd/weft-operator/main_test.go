@@ -37,6 +37,7 @@ func TestRun(t *testing.T) {
 		},
 		"pods alone":    {[]string{"--webhook-pods"}, 2, "", "weft-operator: flag --webhook-pods: needs --webhook\n"},
 		"a delay":       {[]string{"--deleted-node-delay=-1m"}, 2, "", "weft-operator: flag --deleted-node-delay: -1m0s is negative\n"},
+		"another delay": {[]string{"--sticky-release-delay=-1m"}, 2, "", "weft-operator: flag --sticky-release-delay: -1m0s is negative\n"},
 		"no kubeconfig": {[]string{"--kubeconfig=" + kubeconfig + "x"}, 2, "", "…kubeconfig: "},
 		"no address":    {[]string{"--kubeconfig=" + kubeconfig, "--metrics-address=nowhere"}, 1, "", "…listen for metrics and health"},
 	} {

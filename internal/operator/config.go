@@ -29,7 +29,9 @@ type Config struct {
 	PollInterval   time.Duration // interval between checks of CiliumNodes and address leases
 	// DeletedNodeDelay is how long a Node must be absent before its addresses are released.
 	DeletedNodeDelay time.Duration
-	Webhook          Webhook
+	// StickyReleaseDelay is how long an address of an IPAMClaim must be unneeded before it is released.
+	StickyReleaseDelay time.Duration
+	Webhook            Webhook
 }
 
 // Webhook configures the admission webhook.
@@ -46,7 +48,7 @@ type Webhook struct {
 func Defaults() Config {
 	return Config{
 		Namespace: "kube-system", MetricsAddress: ":9479", APIRate: 100, LeaderElection: true, Lease: 15 * time.Second, PollInterval: 30 * time.Second,
-		DeletedNodeDelay: lease.DefaultNodeGrace,
+		DeletedNodeDelay: lease.DefaultNodeGrace, StickyReleaseDelay: lease.DefaultReleaseDelay,
 		Webhook: Webhook{
 			Address: ":9443", Service: "weft-operator", Secret: "weft-operator-certificate", Configuration: "weft-operator",
 			CertificateLifetime: 90 * 24 * time.Hour,
@@ -100,6 +102,9 @@ func (c Config) validate() error {
 	}
 	if c.DeletedNodeDelay < 0 {
 		invalid("deleted-node-delay", "%s is negative", c.DeletedNodeDelay)
+	}
+	if c.StickyReleaseDelay < 0 {
+		invalid("sticky-release-delay", "%s is negative", c.StickyReleaseDelay)
 	}
 	return errors.Join(errs...)
 }

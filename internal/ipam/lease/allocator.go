@@ -250,6 +250,8 @@ type assignment struct {
 	claim   *Reference
 	guest   *Lease // of the address that a migrating VM has in another pod
 	hold    *hold  // nil until an address is leased
+	// standsInFor is the value of that annotation on a new lease.
+	standsInFor string
 	// running means that the interface has the address already, and unleased is Use.Unleased.
 	running, unleased bool
 	picking           bool // the address that is being leased is a new one of Weft's choice
@@ -306,7 +308,7 @@ func (a *Allocator) leaseNew(ctx context.Context, s *assignment) error {
 		if err := a.create(ctx, s, addr); !errors.Is(err, ErrExists) {
 			return err
 		}
-		return a.join(ctx, s, addr)
+		return a.claims.unblock(ctx, s, a.join(ctx, s, addr))
 	}
 	if imported := a.imported(s); imported.IsValid() {
 		if err := a.join(ctx, s, imported); !errors.Is(err, ErrInUse) {
@@ -314,10 +316,7 @@ func (a *Allocator) leaseNew(ctx context.Context, s *assignment) error {
 		}
 	}
 	err := a.picker.pick(ctx, s.request, s.from, func(addr netip.Addr) error { return a.createPicked(ctx, s, addr) })
-	if errors.Is(err, ErrFull) && a.claims.joinFormerClaim(ctx, s) {
-		return nil
-	}
-	return err
+	return a.claims.unblock(ctx, s, err)
 }
 
 // createPicked leases a picked address, or returns ErrExists if it is taken in any space of its segment.

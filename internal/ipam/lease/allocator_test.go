@@ -199,7 +199,7 @@ func TestFullRangeIsRemembered(t *testing.T) {
 	w.requests = 0
 	for _, seconds := range []time.Duration{5, 10, 20, 40, 60, 60} {
 		w.addWants(ErrFull, w.a, w.barePod(), one)
-		w.sent("search", 1, 2)
+		w.sent("search", 2, 3) // with the list of unneeded leases
 		w.run((seconds - 1) * time.Second)
 		w.addWants(ErrFull, w.a, w.barePod(), one)
 		w.sent("remembered", 0, 0)

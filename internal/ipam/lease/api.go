@@ -252,8 +252,16 @@ func (a *API) UpdateClaim(ctx context.Context, c Claim) error {
 }
 
 // SetClaimOwner implements Store.
-func (a *API) SetClaimOwner(ctx context.Context, c Claim) (Claim, error) {
+func (a *API) SetClaimOwner(ctx context.Context, c Claim) (Claim, error) { return a.putClaim(ctx, c) }
+
+func (a *API) putClaim(ctx context.Context, c Claim) (Claim, error) {
 	var stored Claim
 	err := a.do(ctx, rest.Request{Method: http.MethodPut, Resource: ClaimResource(), Namespace: c.Namespace, Name: c.Name, Body: c}, &stored)
 	return stored, err
+}
+
+// SetClaimNetwork writes the claim's spec.network, which only the operator may change.
+func (a *API) SetClaimNetwork(ctx context.Context, c Claim, cniName string) (Claim, error) {
+	c.Spec.Network = cniName
+	return a.putClaim(ctx, c)
 }

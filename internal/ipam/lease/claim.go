@@ -30,16 +30,19 @@ func (k *claimKeeper) referencedClaim(ctx context.Context, namespace, name strin
 	return c, err
 }
 
-// fillFromClaim gives each assignment the claim's first address that its range allows, or a new one. The
+// fillFromClaim gives each assignment an address of the claim that its range allows, or a new one. The
 // status is written last and conditionally, so of two concurrent pods the loser takes the winner's
 // addresses. joined are the addresses that the interface has for its other ranges.
 func (k *claimKeeper) fillFromClaim(ctx context.Context, c Claim, assignments []*assignment, joined []netip.Addr) error {
 	r := assignments[0].request
 	for round := 1; ; round++ {
-		if err := c.checkNetwork(r); err != nil {
-			return fmt.Errorf("%w %s: %w", ErrClaim, c.reference(), err)
+		if err := k.checkNetwork(ctx, c, r); err != nil {
+			return err
 		}
 		listed := match(c, assignments, joined)
+		if err := k.preferEarlier(ctx, c, assignments, listed, joined); err != nil {
+			return err
+		}
 		err := k.node.fullFirst(len(assignments), func(i int) bool { return k.node.picker.wasFull(assignments[i]) },
 			func(i int) error { return k.leaseFor(ctx, c, assignments[i], listed[i]) })
 		if err != nil {
@@ -49,12 +52,12 @@ func (k *claimKeeper) fillFromClaim(ctx context.Context, c Claim, assignments []
 		if slices.Equal(slices.Concat(used, rest), c.Status.IPs) {
 			return nil
 		}
-		c.Status.IPs = slices.Concat(used, rest) // an agent may remove none; the operator does once the pod runs
+		c.Status.IPs = slices.Concat(used, rest) // an agent may remove none; the operator frees the unneeded ones
 		_, err = k.node.retry(ctx, func() error { return k.store.UpdateClaim(ctx, c) })
 		rest = slices.DeleteFunc(rest, func(ip string) bool { return slices.Contains(joined, parseIP(ip)) })
 		if err == nil && len(rest) > 0 && k.node.cfg.Replaced != nil {
-			k.node.cfg.Replaced(assignments[0].holder.Pod, fmt.Sprintf("%s can no longer have %s on network %s, so IPAMClaim %s now keeps %s",
-				r.Interface, strings.Join(rest, ", "), r.Network, c.Name, strings.Join(used, ", ")))
+			k.node.cfg.Replaced(assignments[0].holder.Pod, fmt.Sprintf("%s now has %s on network %s instead of %s, which IPAMClaim %s keeps for a while",
+				r.Interface, strings.Join(used, ", "), r.Network, strings.Join(rest, ", "), c.Name))
 		}
 		if !outdated(err) || round == maxRounds {
 			return err
@@ -97,6 +100,7 @@ func (k *claimKeeper) leaseFor(ctx context.Context, c Claim, s *assignment, list
 	s.hold = nil
 	s.claim = claim
 	if !listed.IsValid() {
+		s.standsInFor = k.displaced(c, s)
 		return k.node.leaseNew(ctx, s)
 	}
 	err := k.node.join(ctx, s, listed)
@@ -105,11 +109,26 @@ func (k *claimKeeper) leaseFor(ctx context.Context, c Claim, s *assignment, list
 			return k.node.leaseNew(ctx, s)
 		}
 	}
+	if s.from.Requested.IsValid() {
+		return k.unblock(ctx, s, err)
+	}
 	return err
 }
 
-// checkNetwork returns an error if the claim is for another network.
-func (c Claim) checkNetwork(r *ipam.Request) error {
+// checkNetwork returns ErrClaim if the claim is for another network, and not just for an earlier name of this one.
+func (k *claimKeeper) checkNetwork(ctx context.Context, c Claim, r *ipam.Request) error {
+	mismatch := c.checkName(r)
+	if mismatch == nil {
+		return nil
+	}
+	if renamed, err := k.keepsFor(ctx, c, r); renamed || err != nil {
+		return err
+	}
+	return fmt.Errorf("%w %s: %w", ErrClaim, c.reference(), mismatch)
+}
+
+// checkName returns an error if the claim names another network.
+func (c Claim) checkName(r *ipam.Request) error {
 	switch {
 	case c.Spec.Network == r.CNIName:
 	case c.Spec.Network == "": // KubeVirt's ipam-extensions does not default to the NAD's name

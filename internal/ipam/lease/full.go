@@ -22,6 +22,15 @@ const (
 	smallRange = 256
 )
 
+// fullError is an ErrFull. It is remembered if the store was not asked, because the last check is recent.
+type fullError struct {
+	error
+
+	remembered bool
+}
+
+func (e fullError) Unwrap() error { return e.error }
+
 // fullRange is a range in which a search found no address.
 type fullRange struct {
 	space  string
@@ -39,7 +48,7 @@ func (f *fullRange) is(space string, usable ipam.Set) bool {
 func (s *search) sameRange(f *fullRange) bool { return f.is(s.space, s.usable) }
 
 // stillFull reports whether the range was full and at most a few addresses have been freed since, which
-// it returns. When the period of a large range is over, it asks the store for only those.
+// it returns. When the period of a large range is over, it asks the store for only those, and sets s.asked.
 func (s *search) stillFull(ctx context.Context) (freed []netip.Addr, full bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -56,6 +65,7 @@ func (s *search) stillFull(ctx context.Context) (freed []netip.Addr, full bool) 
 	since := f.version
 	period := f.period
 	f.until = now.Add(f.period.Next()) // concurrent searches do not ask too
+	s.asked = true
 	s.mu.Unlock()
 	freed, version, err := s.store.Freed(ctx, s.space, s.usable, since)
 	s.mu.Lock()

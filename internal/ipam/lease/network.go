@@ -108,6 +108,13 @@ func (a *Allocator) forgetNetworks() {
 	maps.DeleteFunc(a.networks, func(_ string, n watchedNetwork) bool { return !n.deleted.IsZero() && now.Sub(n.deleted) > memoryTime })
 }
 
+// network returns what the node knows of a NAD.
+func (a *Allocator) network(name string) Network {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.networks[name].Network
+}
+
 // apart returns the second network, and whether the two are known to be on different segments.
 func (a *Allocator) apart(first, second string) (Network, bool) {
 	a.mu.Lock()

@@ -49,11 +49,12 @@ type search struct {
 	lowest bool
 	create func(netip.Addr) error
 	missed map[netip.Addr]bool // ends the search even if a list omits a lease
+	asked  bool                // whether a full range still is
 }
 
 // pick calls create until it returns anything but ErrExists, or the range is full.
 func (p *picker) pick(ctx context.Context, r *ipam.Request, from ipam.Range, create func(netip.Addr) error) error {
-	s := &search{p, r.Space, from.Usable, r.Order == ipam.OrderLowest, create, map[netip.Addr]bool{}}
+	s := &search{picker: p, space: r.Space, usable: from.Usable, lowest: r.Order == ipam.OrderLowest, create: create, missed: map[netip.Addr]bool{}}
 	pool := from.Subnet.String()
 	if r.Space != "" {
 		pool += fmt.Sprintf(" (network_name %q)", r.Space)
@@ -63,7 +64,7 @@ func (p *picker) pick(ctx context.Context, r *ipam.Request, from ipam.Range, cre
 		if err := s.tryEach(freed); !errors.Is(err, ErrExists) {
 			return err
 		}
-		return errFull
+		return fullError{error: errFull, remembered: !s.asked}
 	}
 	p.mu.Lock()
 	lists, frees := p.lists, p.frees
@@ -88,7 +89,7 @@ func (p *picker) pick(ctx context.Context, r *ipam.Request, from ipam.Range, cre
 	if p.frees == frees {
 		s.rememberFull()
 	}
-	return errFull
+	return fullError{error: errFull}
 }
 
 // expire drops old blocks and full ranges. The caller holds mu.

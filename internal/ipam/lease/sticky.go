@@ -93,14 +93,21 @@ func (k *claimKeeper) matchNamed(ctx context.Context, m *claimMatcher) error {
 // matchRest serves the other requests, best match first. With list, it reads all claims of the namespace.
 func (k *claimKeeper) matchRest(ctx context.Context, m *claimMatcher, list bool) (err error) {
 	if list && !m.complete() {
-		m.found, err = k.store.Claims(ctx, m.pod.Namespace)
+		if m.found, err = k.store.Claims(ctx, m.pod.Namespace); err != nil {
+			return err
+		}
 	}
-	for _, fits := range []func(ipam.Range, netip.Addr) bool{allows, ipam.Range.InSubnet} {
-		m.assign(true, fits)
-		m.assign(false, fits)
+	m.assign(true, allows)
+	m.assign(false, allows)
+	for _, sameInterface := range []bool{true, false} {
+		if err := k.matchRenamed(ctx, m, sameInterface); err != nil {
+			return err
+		}
 	}
+	m.assign(true, ipam.Range.InSubnet)
+	m.assign(false, ipam.Range.InSubnet)
 	m.assign(true, nil)
-	return err
+	return nil
 }
 
 // claimsInUse returns, by claim name, the interfaces that a running pod or a migrating guest already has.
@@ -117,22 +124,6 @@ func (k *claimKeeper) claimsInUse(pod Reference, assignments []*assignment) map[
 		}
 	}
 	return busy
-}
-
-// joinFormerClaim gives a StatefulSet's pod the address that its claim has kept since the network was
-// sticky. In a full range, the pod would otherwise wait for the operator to release it.
-func (k *claimKeeper) joinFormerClaim(ctx context.Context, s *assignment) bool {
-	pod := s.holder.Pod
-	if s.claim != nil || !strings.HasSuffix(strings.TrimRight(pod.Name, "0123456789"), "-") {
-		return false
-	}
-	c, err := k.store.Claim(ctx, pod.Namespace, stickyName(pod.Name, s.request.Interface))
-	i := slices.IndexFunc(c.Addresses(), s.from.Contains)
-	if err != nil || i < 0 || c.Spec.Network != s.request.CNIName {
-		return false
-	}
-	s.claim = c.reference()
-	return k.node.join(ctx, s, c.Addresses()[i]) == nil
 }
 
 // ensureClaim creates the claim of request i, or gives it an owner if it has lost its own to a restore
@@ -244,6 +235,9 @@ func (k *claimKeeper) claimOf(ctx context.Context, u Use) (Claim, error) {
 	all, err := k.store.Claims(ctx, u.Pod.Namespace)
 	if i := slices.IndexFunc(all, func(c Claim) bool { return m.belongs(c, r, false) && keeps(c) }); i >= 0 {
 		return all[i], nil
+	}
+	if i := slices.IndexFunc(all, func(c Claim) bool { return c.Sticky(m.pod.Name) && keeps(c) }); i >= 0 {
+		return all[i], nil // the network was renamed
 	}
 	return Claim{}, err
 }

@@ -104,10 +104,7 @@ func TestOrphanedClaimGetsNewOwner(t *testing.T) {
 }
 
 func TestStickyAddressFollowsTheConfiguration(t *testing.T) {
-	for kind, start := range map[string]func(scene, ipam.Request) (Reference, ipam.Request){
-		"StatefulSet": func(w scene, r ipam.Request) (Reference, ipam.Request) { return w.replica("web-0"), r },
-		"VM":          func(w scene, r ipam.Request) (Reference, ipam.Request) { return w.vmPod("vm/" + w.id()), guest(r, lan) },
-	} {
+	for kind, start := range workloads {
 		w := newScene(t)
 		for _, step := range []struct {
 			usable, want string
@@ -116,29 +113,20 @@ func TestStickyAddressFollowsTheConfiguration(t *testing.T) {
 			{"10.1.0.1-10.1.0.9/24", "10.1.0.1", 0},
 			{"10.1.0.1-10.1.0.5/24", "10.1.0.1", 0},
 			{"10.1.0.2-10.1.0.9/24", "10.1.0.2", 1},
-			{"10.1.0.1-10.1.0.9/24", "10.1.0.2", 1}, // the old address is not yet released, but does not return
-			{"10.9.0.1-10.9.0.9/24", "10.9.0.1", 2},
+			{"10.1.0.1-10.1.0.9/24", "10.1.0.1", 2},
+			{"10.1.0.1-10.1.0.9/24", "10.1.0.1", 2},
+			{"10.9.0.1-10.9.0.9/24", "10.9.0.1", 3},
+			{"10.1.0.1-10.1.0.9/24", "10.1.0.1", 4},
+			{"10.0.0.1-10.9.0.9/8", "10.1.0.1", 4}, // allows all three
+			{"10.1.0.2-10.1.0.9/24", "10.1.0.2", 5},
+			{"10.1.0.3-10.1.0.9/24", "10.1.0.3", 6},
+			{"10.1.0.1-10.1.0.9/24", "10.1.0.1", 7}, // two edits are reverted at once
 		} {
 			pod, r := start(w, sticky(lowest(request(step.usable))))
 			w.stop(w.gets(step.want, w.a, pod, r))
 			if len(w.replaced) != step.events || len(w.mem.claims) != 1 {
 				t.Errorf("%s in %s: %d claims and the events %q, want 1 and %d", kind, step.usable, len(w.mem.claims), w.replaced, step.events)
 			}
-		}
-	}
-}
-
-func TestOwnClaimDoesNotBlockItsPod(t *testing.T) {
-	for name, next := range map[string]ipam.Request{
-		"no longer sticky":           one,
-		"requested address excluded": sticky(outside(request("10.0.0.2-10.0.0.9/24"), onlyAddr)),
-	} {
-		w := newScene(t)
-		w.stop(w.add(w.a, w.replica("web-0"), sticky(asking(one, onlyAddr))))
-		clear(w.delivered)
-		w.addWants(ErrFull, w.b, w.replica("web-1"), one)
-		if got := w.add(w.b, w.replica("web-0"), next).addrs; !slices.Contains(got, onlyAddr) || len(w.replaced) > 0 {
-			t.Errorf("%s: got %s and the events %q, want %s and none", name, got, w.replaced, onlyAddr)
 		}
 	}
 }

@@ -97,6 +97,9 @@ func (a *Allocator) create(ctx context.Context, s *assignment, addr netip.Addr) 
 	}
 	l := Object(s.request.Space, s.request.Network, addr, s.holder)
 	l.Spec.Claim = s.claim
+	if s.standsInFor != "" {
+		l = withAnnotation(l, standsInFor, s.standsInFor)
+	}
 	return a.put(ctx, s, l, a.cfg.Store.Create)
 }
 
@@ -128,7 +131,7 @@ func (a *Allocator) tryJoin(ctx context.Context, s *assignment, addr netip.Addr)
 	if err != nil {
 		return err
 	}
-	if s.from.Outside && s.request.Network != l.Spec.Network {
+	if (s.from.Outside || s.claim != nil) && s.request.Network != l.Spec.Network {
 		s.holder.Network = s.request.Network
 	}
 	return a.put(ctx, s, withHolders(l, append(others, s.holder)), a.cfg.Store.Update)

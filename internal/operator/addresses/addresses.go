@@ -5,7 +5,7 @@
 // the pool metrics.
 //
 // The leader checks the cached leases, Nodes and NADs periodically. A check costs one list of IPAMClaims,
-// whose CRD is optional. No allocation waits for it.
+// whose CRD is optional. Only an allocation that needs an address from an IPAMClaim waits for it.
 package addresses
 
 import (
@@ -16,6 +16,8 @@ import (
 	"net/http"
 	"slices"
 	"time"
+
+	"k8s.io/client-go/tools/events"
 
 	"github.com/weftnet/weft/internal/ipam/lease"
 	"github.com/weftnet/weft/internal/kube/rest"
@@ -28,6 +30,8 @@ const (
 	sweepTimeout = 2 * time.Minute
 	// firstListTime is how long the first check waits for the NADs.
 	firstListTime = 5 * time.Second
+	// batchTime lets one check serve the pods that ask for unneeded addresses together.
+	batchTime = 200 * time.Millisecond
 )
 
 // Config configures a Controller.
@@ -37,8 +41,11 @@ type Config struct {
 	Interval time.Duration
 	// NodeGrace is how long a Node must be absent to count as dead.
 	NodeGrace time.Duration
-	Metrics   *metrics.Metrics
-	Log       *slog.Logger
+	// ReleaseDelay is how long an address of an IPAMClaim must be unneeded before it is freed.
+	ReleaseDelay time.Duration
+	Events       events.EventRecorder
+	Metrics      *metrics.Metrics
+	Log          *slog.Logger
 }
 
 // Controller is a manager.Runnable for the leader.
@@ -53,15 +60,23 @@ type Controller struct {
 	networks *cache.Subscription
 	nads     cache.Store[cache.NAD]
 	pruner   pruner
+	wanted   wake.Signal // a pod waits for an unneeded address
 }
 
 // New returns a Controller.
 func New(cfg Config) *Controller {
 	s := cfg.Cache.Subscribe("nodes and address leases; check the AddressLease CRD and the ClusterRole weft-operator-ipam")
 	networks := cfg.Cache.Subscribe("NetworkAttachmentDefinitions; check their CRD and the ClusterRole weft-operator-ipam")
+	wanted := wake.New()
+	leases := cfg.Cache.Leases.Watch(s, func(old, now *lease.Lease) {
+		if now != nil && lease.Wanted(now) && (old == nil || !lease.Wanted(old)) {
+			wanted.Raise()
+		}
+	})
 	return &Controller{
-		Subscription: s, cfg: cfg, store: cfg.Store, nodes: cfg.Cache.Nodes.Watch(s, nil), leases: cfg.Cache.Leases.Watch(s, nil),
-		networks: networks, nads: cfg.Cache.NADs.Watch(networks, nil), pruner: pruner{store: cfg.Store, pods: cfg.Store.Client(), log: cfg.Log},
+		Subscription: s, cfg: cfg, store: cfg.Store, nodes: cfg.Cache.Nodes.Watch(s, nil), leases: leases, wanted: wanted,
+		networks: networks, nads: cfg.Cache.NADs.Watch(networks, nil),
+		pruner: pruner{store: cfg.Store, pods: cfg.Store.Client(), delay: cfg.ReleaseDelay, events: cfg.Events, log: cfg.Log},
 	}
 }
 
@@ -74,7 +89,7 @@ func (c *Controller) Start(ctx context.Context) error {
 	first, cancel := context.WithTimeout(ctx, firstListTime)
 	c.networks.Wait(first)
 	cancel()
-	for ok := c.Wait(ctx); ok; ok = wake.Pause(ctx, c.cfg.Interval) {
+	for ok := c.Wait(ctx); ok; ok = c.wanted.Await(ctx, c.cfg.Interval, batchTime) {
 		if err := c.sweep(ctx, collector); err != nil && ctx.Err() == nil {
 			c.cfg.Log.WarnContext(ctx, "cannot check all address leases; retrying", "error", err)
 		}

@@ -6,15 +6,15 @@ package addresses
 import (
 	"cmp"
 	"context"
-	"errors"
+	"slices"
 
 	"github.com/weftnet/weft/internal/ipam/lease"
 	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/operator/cache"
 )
 
-// maintainClaims repairs what a restore from backup or an orphaning delete takes from IPAMClaims: the
-// leases of their addresses, and their owners. It also prunes them, in the API server and in claims.
+// maintainClaims repairs what a restore from backup, an orphaning delete or a rename takes from IPAMClaims: the
+// leases of their addresses, their owners and their networks. It also prunes them, in the API server and in claims.
 func (c *Controller) maintainClaims(ctx context.Context, collector *lease.Collector, leases []*lease.Lease, claims []lease.Claim, nads []*cache.NAD) error {
 	if len(claims) == 0 {
 		return nil
@@ -25,22 +25,54 @@ func (c *Controller) maintainClaims(ctx context.Context, collector *lease.Collec
 	}
 	created, err := collector.Reserve(ctx, leases, claims, networks)
 	for _, l := range created {
-		c.cfg.Log.InfoContext(ctx, "created the missing lease of an IPAMClaim's address", "address", l.Spec.Address, "network", l.Spec.Network, "claim", l.Spec.Claim.String())
+		c.cfg.Log.InfoContext(ctx, "created the missing lease of an IPAMClaim's address", "address", l.Spec.Address, "network", l.Spec.Network,
+			"claim", l.Spec.Claim.String())
 	}
-	err = cmp.Or(err, c.pruner.prune(ctx, leases, claims, networks))
-	pods := map[string]lease.Reference{} // by claim
-	for _, l := range leases {
-		if l.Spec.Claim != nil && len(l.Spec.Holders) > 0 {
-			pods[l.Spec.Claim.String()] = l.Spec.Holders[0].Pod
-		}
-	}
+	byClaim := leasesByClaim(leases)
+	index := indexNetworks(networks)
+	err = cmp.Or(err, c.pruner.prune(ctx, byClaim, claims, index))
 	for _, claim := range claims {
-		if pod, ok := pods[claim.Namespace+"/"+claim.Name]; ok && len(claim.OwnerReferences) == 0 && claim.Sticky(pod.Name) {
-			if failed := c.adopt(ctx, claim, pod); !errors.Is(failed, lease.ErrMissing) && !errors.Is(failed, lease.ErrConflict) {
-				err = cmp.Or(err, failed)
-			}
+		held := slices.DeleteFunc(slices.Clone(byClaim[claim.Namespace+"/"+claim.Name]), idle)
+		if len(held) == 0 {
+			continue
+		}
+		var failed error
+		if pod := held[0].Spec.Holders[0].Pod; len(claim.OwnerReferences) == 0 && claim.Sticky(pod.Name) {
+			failed = c.adopt(ctx, claim, pod)
+		} else {
+			failed = c.followRename(ctx, claim, held, index)
+		}
+		if !overtaken(failed) {
+			err = cmp.Or(err, failed)
 		}
 	}
+	return err
+}
+
+// followRename writes the network on which a claim's addresses are in use into their leases, and into a claim
+// that an agent has created. Agents may change neither, and a lost lease is recreated by that name.
+func (c *Controller) followRename(ctx context.Context, claim lease.Claim, held []*lease.Lease, networks networkIndex) error {
+	name := held[0].NetworkOf(held[0].Spec.Holders[0])
+	for _, l := range held {
+		if slices.ContainsFunc(l.Spec.Holders, func(h lease.Holder) bool { return l.NetworkOf(h) != name }) {
+			return nil // a VM is migrating to another network
+		}
+	}
+	for _, l := range held {
+		if l.Spec.Network == name {
+			continue
+		}
+		next := l.DeepCopy()
+		next.Spec.Network = name
+		if _, err := c.store.Update(ctx, next); err != nil {
+			return err
+		}
+	}
+	cniName := networks.byName[name].CNIName
+	if _, sticky := podsOf(&claim); !sticky || cniName == "" || cniName == claim.Spec.Network {
+		return nil
+	}
+	_, err := c.store.SetClaimNetwork(ctx, claim, cniName)
 	return err
 }
 

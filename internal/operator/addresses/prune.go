@@ -10,151 +10,159 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
-	"path"
 	"slices"
 	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/apimachinery/pkg/util/validation"
+	"k8s.io/client-go/tools/events"
 
-	"github.com/weftnet/weft/internal/cni/plan"
-	"github.com/weftnet/weft/internal/facts"
-	"github.com/weftnet/weft/internal/ipam"
+	"github.com/weftnet/weft/internal/errtext"
 	"github.com/weftnet/weft/internal/ipam/lease"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
-// idleTime is how long a claim must have had no holder before its pod is read, and the time between reads.
-// A network that is unplugged for less keeps its addresses.
-const idleTime = 10 * time.Minute
+// Reasons of events on IPAMClaims.
+const (
+	ReasonUnneeded = "AddressUnneeded"
+	ReasonReleased = "AddressReleased"
+)
 
-// pruner removes from IPAMClaims the addresses that nothing uses any more. The Collector then deletes
-// their leases.
+// maxNote is the API's limit for the text of an event.
+const maxNote = 1024
+
+// pruner removes an address from its IPAMClaim once it has been unneeded at every check for delay, or
+// sooner if another pod waits for it. The Collector then deletes its lease. The times are in memory, so a new
+// leader starts them again.
 type pruner struct {
 	store interface {
 		Get(ctx context.Context, name string) (*lease.Lease, error)
+		Update(ctx context.Context, l *lease.Lease) (*lease.Lease, error)
 		UpdateClaim(ctx context.Context, c lease.Claim) error
 	}
-	pods rest.Finder
-	log  *slog.Logger
-	idle map[types.UID]time.Time // since when, or since the last read of the pod
+	pods   rest.Finder
+	delay  time.Duration
+	events events.EventRecorder
+	log    *slog.Logger
+	states map[types.UID]claimState
 }
 
-// prune updates claims in place and returns the first error. Its arguments may be stale.
-func (p *pruner) prune(ctx context.Context, leases []*lease.Lease, claims []lease.Claim, networks []lease.Network) (first error) {
-	byClaim, byName, byCNIName := map[string][]*lease.Lease{}, map[string]lease.Network{}, map[string][]lease.Network{}
+// claimState is what the pruner remembers about a claim from one check to the next.
+type claimState struct {
+	unneeded map[netip.Addr]time.Time // since when
+	idle     idleClaim
+}
+
+// claimCheck is one check of a claim.
+type claimCheck struct {
+	*lease.Claim
+
+	leases []*lease.Lease
+	state  claimState
+}
+
+func leasesByClaim(leases []*lease.Lease) map[string][]*lease.Lease {
+	byClaim := map[string][]*lease.Lease{}
 	for _, l := range leases {
 		if l.Spec.Claim != nil {
 			byClaim[l.Spec.Claim.String()] = append(byClaim[l.Spec.Claim.String()], l)
 		}
 	}
-	for _, n := range networks {
-		byName[n.Name], byCNIName[n.CNIName] = n, append(byCNIName[n.CNIName], n)
-	}
-	wasIdle := p.idle
-	p.idle = map[types.UID]time.Time{}
+	return byClaim
+}
+
+// overtaken reports whether a write failed because its object has changed. The next check sees that change.
+func overtaken(err error) bool {
+	return errors.Is(err, lease.ErrConflict) || errors.Is(err, lease.ErrMissing)
+}
+
+// prune updates claims in place and returns the first error. Its arguments may be stale.
+func (p *pruner) prune(ctx context.Context, byClaim map[string][]*lease.Lease, claims []lease.Claim, networks networkIndex) (first error) {
+	states := map[types.UID]claimState{}
 	for i := range claims {
-		c := &claims[i]
-		own := byClaim[c.Namespace+"/"+c.Name]
-		var err error
-		var unused bool
-		if held := slices.DeleteFunc(slices.Clone(own), idle); len(held) > 0 {
-			unused = complete(c, held, byName[held[0].Spec.Network])
-		} else if len(own) > 0 && len(c.Status.IPs) > 0 {
-			p.idle[c.UID] = cmp.Or(wasIdle[c.UID], time.Now())
-			n := byName[own[0].Spec.Network]
-			n.Name = own[0].Spec.Network // the NAD may be gone
-			unused, err = p.abandoned(ctx, c, append([]lease.Network{n}, byCNIName[c.Spec.Network]...))
+		c := &claimCheck{Claim: &claims[i], leases: byClaim[claims[i].Namespace+"/"+claims[i].Name], state: p.states[claims[i].UID]}
+		if err := p.check(ctx, c, networks); err != nil && !overtaken(err) && first == nil {
+			first = fmt.Errorf("release the unneeded addresses of IPAMClaim %s/%s: %w", c.Namespace, c.Name, err)
 		}
-		if unused {
-			err = p.removeIdle(ctx, c, own)
-		}
-		if err != nil && !errors.Is(err, lease.ErrConflict) && !errors.Is(err, lease.ErrMissing) && first == nil {
-			first = fmt.Errorf("release the unused addresses of IPAMClaim %s/%s: %w", c.Namespace, c.Name, err)
-		}
+		states[c.UID] = c.state
 	}
+	p.states = states
 	return first
 }
 
-func idle(l *lease.Lease) bool { return len(l.Spec.Holders) == 0 }
-
-// complete reports whether the claim's interface holds an address for each range of its network, so that
-// it needs none of the claim's others. That is false while a pod has only some, as during ADD and DEL.
-func complete(c *lease.Claim, held []*lease.Lease, n lease.Network) bool {
-	inUse := slices.DeleteFunc(c.Addresses(), func(addr netip.Addr) bool { return !leased(held, addr) })
-	return len(n.Ranges) > 0 && len(inUse) >= len(n.Ranges) && len(inUse) < len(c.Status.IPs) &&
-		!slices.ContainsFunc(n.Ranges, func(r ipam.Range) bool { return !slices.ContainsFunc(inUse, r.Contains) })
-}
-
-func leased(leases []*lease.Lease, addr netip.Addr) bool {
-	return slices.ContainsFunc(leases, func(l *lease.Lease) bool { return l.Spec.Address == addr.String() })
-}
-
-// abandoned reports whether a sticky claim without holders will get none: its network is no longer
-// sticky, or its pod runs without that network. networks are the NAD of the claim's leases, and then
-// those with the claim's CNI name.
-func (p *pruner) abandoned(ctx context.Context, c *lease.Claim, networks []lease.Network) (bool, error) {
-	q, ok := podsOf(c)
-	switch {
-	case !ok:
-		return false, nil
-	case networks[0].Type != "" && !slices.ContainsFunc(networks, func(n lease.Network) bool { return n.Keeps }):
-		return true, nil
-	case time.Since(p.idle[c.UID]) < idleTime:
-		return false, nil
+func (p *pruner) check(ctx context.Context, c *claimCheck, networks networkIndex) error {
+	confirm := slices.ContainsFunc(c.Addresses(), func(addr netip.Addr) bool { return c.wanted(addr) || p.expired(c, addr) })
+	addrs, why, errPod := p.unneeded(ctx, c, networks, confirm)
+	if fresh := c.setUnneeded(addrs); len(fresh) > 0 {
+		p.event(c, ReasonUnneeded, "does not need %s, because %s; unless that changes, it is released in %s", join(fresh), why, p.delay)
 	}
-	p.idle[c.UID] = time.Now()
-	pods, err := rest.List[corev1.Pod](ctx, p.pods, q)
-	pods = slices.DeleteFunc(pods, func(pod corev1.Pod) bool { return facts.Finished(pod.Status.Phase) })
-	return len(pods) > 0 && !slices.ContainsFunc(pods, func(pod corev1.Pod) bool { return mayUse(&pod, networks) }), err
+	due := slices.DeleteFunc(addrs, func(addr netip.Addr) bool { return !c.wanted(addr) && !p.expired(c, addr) })
+	return cmp.Or(p.label(ctx, c, due), p.release(ctx, c, due, why), errPod)
 }
 
-// podsOf returns the query for the pods that a claim is named after, if an agent has created the claim.
-func podsOf(c *lease.Claim) (rest.Query, bool) {
-	q := rest.Query{Resource: rest.Pods(), Namespace: c.Namespace}
-	if len(c.OwnerReferences) != 1 || len(c.Finalizers) > 0 {
-		return q, false
+// setUnneeded starts the time of each address that was needed so far, and returns those. It forgets all others.
+func (c *claimCheck) setUnneeded(addrs []netip.Addr) (fresh []netip.Addr) {
+	before := c.state.unneeded
+	c.state.unneeded = nil
+	if len(addrs) > 0 {
+		c.state.unneeded = map[netip.Addr]time.Time{}
 	}
-	switch owner := c.OwnerReferences[0]; owner.Kind {
-	case "StatefulSet":
-		ordinal, _, _ := strings.Cut(strings.TrimPrefix(c.Name, owner.Name), ".")
-		q.Fields = "metadata.name=" + owner.Name + ordinal
-		return q, c.Sticky(owner.Name + ordinal)
-	case "VirtualMachine":
-		q.Labels = "vm.kubevirt.io/name=" + owner.Name
-		return q, c.Sticky(owner.Name) && len(owner.Name) <= validation.LabelValueMaxLength
+	for _, addr := range addrs {
+		if before[addr].IsZero() {
+			fresh = append(fresh, addr)
+		}
+		c.state.unneeded[addr] = cmp.Or(before[addr], time.Now())
 	}
-	return q, false
+	return fresh
 }
 
-// mayUse is false only if a pod runs, and neither requests nor reports a NAD with the name of one of the
-// networks. A ResourceClaim can name a NAD too.
-func mayUse(pod *corev1.Pod, networks []lease.Network) bool {
-	status := pod.Annotations[plan.StatusAnnotation]
-	words := strings.FieldsFunc(status+" "+pod.Annotations[plan.NetworksAnnotation], func(r rune) bool { return strings.ContainsRune("\" ,/@\t\r\n", r) })
-	return pod.Status.Phase != corev1.PodRunning || status == "" || len(pod.Spec.ResourceClaims) > 0 ||
-		slices.ContainsFunc(networks, func(n lease.Network) bool { return slices.Contains(words, path.Base(n.Name)) })
+func (p *pruner) expired(c *claimCheck, addr netip.Addr) bool {
+	since, ok := c.state.unneeded[addr]
+	return ok && time.Since(since) >= p.delay
 }
 
-// removeIdle removes the claim's addresses that have no holder, which it confirms with live reads.
-func (p *pruner) removeIdle(ctx context.Context, c *lease.Claim, own []*lease.Lease) error {
-	var held []*lease.Lease
-	for _, l := range own {
-		if idle(l) {
-			live, err := p.store.Get(ctx, l.Name)
-			if err != nil || !idle(live) {
-				return err
-			}
-		} else {
-			held = append(held, l)
+func (c *claimCheck) wanted(addr netip.Addr) bool {
+	return slices.ContainsFunc(c.leases, func(l *lease.Lease) bool { return lease.Wanted(l) && addressOf(l) == addr })
+}
+
+func addressOf(l *lease.Lease) netip.Addr {
+	addr, _ := netip.ParseAddr(l.Spec.Address) // an invalid one matches nothing that can be leased
+	return addr
+}
+
+// label shows the agents which of the claim's leases they may ask for. It skips those that are about to be deleted.
+func (p *pruner) label(ctx context.Context, c *claimCheck, due []netip.Addr) error {
+	for _, l := range c.leases {
+		addr := addressOf(l)
+		_, unneeded := c.state.unneeded[addr]
+		if unneeded == lease.Unneeded(l) || slices.Contains(due, addr) || idle(l) && !slices.Contains(c.Addresses(), addr) {
+			continue
+		}
+		if _, err := p.store.Update(ctx, lease.WithUnneeded(l, unneeded)); err != nil {
+			return err
 		}
 	}
-	next := *c
+	return nil
+}
+
+// release removes addresses from the claim, once live reads have confirmed that they have no holder.
+func (p *pruner) release(ctx context.Context, c *claimCheck, due []netip.Addr, why string) error {
+	if len(due) == 0 {
+		return nil
+	}
+	for _, l := range c.leases {
+		if !slices.Contains(due, addressOf(l)) {
+			continue
+		}
+		if live, err := p.store.Get(ctx, l.Name); err != nil || !idle(live) {
+			return err
+		}
+	}
+	next := *c.Claim
 	next.Status.IPs = []string{}
 	for i, addr := range c.Addresses() {
-		if leased(held, addr) {
+		if !slices.Contains(due, addr) {
 			next.Status.IPs = append(next.Status.IPs, c.Status.IPs[i])
 		}
 	}
@@ -162,6 +170,26 @@ func (p *pruner) removeIdle(ctx context.Context, c *lease.Claim, own []*lease.Le
 		return err
 	}
 	p.log.InfoContext(ctx, "removed unused addresses from an IPAMClaim", "claim", c.Namespace+"/"+c.Name, "before", c.Status.IPs, "now", next.Status.IPs)
-	*c = next
+	when := "after " + p.delay.String()
+	if slices.ContainsFunc(due, c.wanted) {
+		when = "for a pod that waits for an address"
+	}
+	p.event(c, ReasonReleased, "released %s %s, because %s", join(due), when, why)
+	*c.Claim = next
 	return nil
+}
+
+func (p *pruner) event(c *claimCheck, reason, format string, args ...any) {
+	about := &corev1.ObjectReference{
+		APIVersion: c.APIVersion, Kind: c.Kind, Namespace: c.Namespace, Name: c.Name, UID: c.UID, ResourceVersion: c.ResourceVersion,
+	}
+	p.events.Eventf(about, nil, corev1.EventTypeNormal, reason, "Release", "%s", errtext.Truncate(fmt.Sprintf(format, args...), maxNote, ""))
+}
+
+func join(addrs []netip.Addr) string {
+	texts := make([]string, len(addrs))
+	for i, addr := range addrs {
+		texts[i] = addr.String()
+	}
+	return strings.Join(texts, ", ")
 }

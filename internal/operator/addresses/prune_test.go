@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -15,6 +16,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/tools/events"
 
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/ipam/lease"
@@ -25,12 +27,14 @@ import (
 type claimCluster struct {
 	*lease.Memory
 
-	pod *corev1.Pod
+	pod   *corev1.Pod
+	reads int
 }
 
-func (claimCluster) UpdateClaim(context.Context, lease.Claim) error { return nil }
+func (*claimCluster) UpdateClaim(context.Context, lease.Claim) error { return nil }
 
-func (c claimCluster) Find(_ context.Context, q rest.Query) ([]rest.Object, error) {
+func (c *claimCluster) Find(_ context.Context, q rest.Query) ([]rest.Object, error) {
+	c.reads++
 	if c.pod == nil || q.Fields != "metadata.name=db-0" && q.Labels != "vm.kubevirt.io/name=db" {
 		return nil, nil
 	}
@@ -45,73 +49,183 @@ func podWith(phase corev1.PodPhase, networks, status string) *corev1.Pod {
 	}
 }
 
-func TestPrune(t *testing.T) {
-	const (
-		plain, sticky = `"range":"10.0.0.0/24"`, `"range":"10.0.0.0/24","sticky":true`
-		dual          = sticky + `,"ipRanges":[{"range":"fd00::/64"}]`
-		primary       = `[{"name":"pods"}]`
-	)
-	elsewhere := podWith(corev1.PodRunning, "data2", primary)
+const (
+	plain   = `"range":"10.0.0.0/24"`
+	sticky  = plain + `,"sticky":true`
+	primary = `[{"name":"pods"}]`
+	look    = 30 * time.Second
+)
+
+var elsewhere = podWith(corev1.PodRunning, "data2", primary)
+
+// pruneRig has one claim on the NAD ns/data.
+type pruneRig struct {
+	claimCluster
+
+	t      *testing.T
+	ipam   string // of the NAD, or "" if it is deleted
+	claims []lease.Claim
+	pruner pruner
+	events *events.FakeRecorder
+	stale  string // an address whose holder the cache lacks
+}
+
+// newPruneRig takes the claim's addresses. * marks one with a holder, + one that has just got a holder, and
+// *>ADDRESS one that stands in for another.
+func newPruneRig(t *testing.T, ipam, ips, owner string) *pruneRig {
+	t.Helper()
+	r := &pruneRig{claimCluster: claimCluster{Memory: lease.NewMemory()}, t: t, ipam: ipam, events: events.NewFakeRecorder(100)}
+	r.pruner = pruner{store: r, pods: r, delay: lease.DefaultReleaseDelay, events: r.events, log: slog.New(slog.DiscardHandler)}
+	claim := lease.Claim{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "db-0.net1"}, Spec: lease.ClaimSpec{Network: "data", Interface: "net1"}}
+	if owner == "VirtualMachine" {
+		claim.Name = "db.net1"
+	}
+	if owner != "" {
+		claim = claim.OwnedBy(metav1.OwnerReference{Kind: owner, Name: "db"})
+	}
+	for entry := range strings.FieldsSeq(ips) {
+		entry, earlier, _ := strings.Cut(entry, ">")
+		ip := strings.TrimRight(entry, "*+")
+		l := lease.Object("", "ns/data", netip.MustParseAddr(ip))
+		l.Annotations = map[string]string{"weftnet.github.io/stands-in-for": earlier}
+		l.Spec.Claim = &lease.Reference{Namespace: "ns", Name: claim.Name}
+		if entry != ip {
+			l.Spec.Holders = []lease.Holder{{Node: "a"}}
+		}
+		if _, err := r.Create(t.Context(), l); err != nil {
+			t.Fatal(err)
+		}
+		if strings.HasSuffix(entry, "+") {
+			r.stale = ip
+		}
+		claim.Status.IPs = append(claim.Status.IPs, ip)
+	}
+	r.claims = []lease.Claim{claim}
+	return r
+}
+
+// keeps checks as the operator does for a time, and then compares the claim's addresses.
+func (r *pruneRig) keeps(d time.Duration, want string) {
+	r.t.Helper()
+	for end := time.Now().Add(d); time.Now().Before(end); <-time.After(look) {
+		leases, _ := r.List(r.t.Context(), "")
+		if i := slices.IndexFunc(leases, func(l *lease.Lease) bool { return l.Spec.Address == r.stale }); i >= 0 {
+			leases[i].Spec.Holders = nil
+			leases[i] = lease.WithUnneeded(leases[i], true)
+		}
+		var networks []lease.Network
+		if r.ipam != "" {
+			networks = append(networks, lease.ParseNetwork("ns/data", `{"type":"macvlan","ipam":{"type":"weft-ipam",`+r.ipam+`}}`))
+		}
+		if err := r.pruner.prune(r.t.Context(), leasesByClaim(leases), r.claims, indexNetworks(networks)); err != nil {
+			r.t.Fatal(err)
+		}
+	}
+	if got := strings.Join(r.claims[0].Status.IPs, " "); got != want {
+		r.t.Errorf("after another %s, the claim has %q, want %q", d, got, want)
+	}
+}
+
+func (r *pruneRig) lease(ip string) *lease.Lease {
+	l, _ := r.Get(r.t.Context(), lease.Name("", netip.MustParseAddr(ip)))
+	return l
+}
+
+// ask does what an agent does for a pod that waits.
+func (r *pruneRig) ask(ip string) {
+	r.t.Helper()
+	l := r.lease(ip)
+	l.Annotations["weftnet.github.io/wanted-by"] = "pod/net1"
+	if _, err := r.Update(r.t.Context(), l); err != nil || !lease.Wanted(l) {
+		r.t.Fatalf("cannot ask for %+v: %v", l, err)
+	}
+}
+
+func (r *pruneRig) raised() (all []string) {
+	for len(r.events.Events) > 0 {
+		all = append(all, <-r.events.Events)
+	}
+	return all
+}
+
+func TestAddressIsReleasedAfterAnHourWithoutNeed(t *testing.T) {
+	const dual, excluding = sticky + `,"ipRanges":[{"range":"fd00::/64"}]`, sticky + `,"exclude":["10.0.0.1"]`
+	const zones = `"sticky":true,"ranges":[[{"subnet":"10.0.0.0/24"},{"subnet":"10.9.0.0/24"}]]`
 	for name, c := range map[string]struct {
-		ipam         string // of the NAD, or "" if it is deleted
-		ips          string // * marks those with a holder, and + those that have just got one
-		owner        string
-		pod          *corev1.Pod
-		soon, atLast string // the claim's addresses at once and after idleTime
+		ipam, ips, owner string
+		pod              *corev1.Pod
+		left             string
 	}{
-		"replaced":              {sticky, "10.0.0.9* 10.9.0.1", "", nil, "10.0.0.9", "10.0.0.9"},
-		"during a migration":    {sticky, "10.0.0.9* 10.9.0.1*", "", nil, "10.0.0.9 10.9.0.1", "10.0.0.9 10.9.0.1"},
-		"stale cache":           {sticky, "10.0.0.9* 10.0.0.1+", "", nil, "10.0.0.9 10.0.0.1", "10.0.0.9 10.0.0.1"},
-		"half released":         {dual, "10.0.0.9* fd00::9", "", nil, "10.0.0.9 fd00::9", "10.0.0.9 fd00::9"},
-		"only the old one held": {sticky, "10.0.0.9 10.9.0.1*", "", nil, "10.0.0.9 10.9.0.1", "10.0.0.9 10.9.0.1"},
-		"scaled down":           {sticky, "10.0.0.9", "StatefulSet", nil, "10.0.0.9", "10.0.0.9"},
-		"NAD deleted":           {"", "10.0.0.9", "StatefulSet", nil, "10.0.0.9", "10.0.0.9"},
-		"no longer sticky":      {plain, "10.0.0.9", "StatefulSet", nil, "", ""},
-		"still held":            {plain, "10.0.0.9*", "StatefulSet", nil, "10.0.0.9", "10.0.0.9"},
-		"a user's claim":        {plain, "10.0.0.9", "", elsewhere, "10.0.0.9", "10.0.0.9"},
-		"pod left":              {"", "10.0.0.9", "StatefulSet", elsewhere, "10.0.0.9", ""},
-		"VM left":               {sticky, "10.0.0.9", "VirtualMachine", elsewhere, "10.0.0.9", ""},
-		"pod is starting":       {sticky, "10.0.0.9", "StatefulSet", podWith(corev1.PodPending, "", primary), "10.0.0.9", "10.0.0.9"},
-		"pod lost its link":     {sticky, "10.0.0.9", "StatefulSet", podWith(corev1.PodRunning, "x, ns/data@net1", primary), "10.0.0.9", "10.0.0.9"},
-		"node's own network":    {sticky, "10.0.0.9", "StatefulSet", podWith(corev1.PodRunning, "", `[{"name":"ns/data"}]`), "10.0.0.9", "10.0.0.9"},
+		"replaced":              {sticky, "10.0.0.9*>10.9.0.1 10.9.0.1", "", nil, "10.0.0.9"},
+		"excluded":              {excluding, "10.0.0.9*>10.0.0.1 10.0.0.1", "", nil, "10.0.0.9"},
+		"allowed again":         {sticky, "10.0.0.9*>10.0.0.1 10.0.0.1", "", nil, "10.0.0.9 10.0.0.1"},
+		"given up by a request": {sticky, "10.0.0.9* 10.0.0.1", "", nil, "10.0.0.9"},
+		"left in another zone":  {zones, "10.0.0.9* 10.9.0.2", "", nil, "10.0.0.9"},
+		"during a migration":    {sticky, "10.0.0.9* 10.9.0.1*", "", nil, "10.0.0.9 10.9.0.1"},
+		"stale cache":           {sticky, "10.0.0.9* 10.0.0.1+", "", nil, "10.0.0.9 10.0.0.1"},
+		"half released":         {dual, "10.0.0.9* fd00::9", "", nil, "10.0.0.9 fd00::9"},
+		"only the old one held": {sticky, "10.0.0.9 10.9.0.1*", "", nil, "10.0.0.9 10.9.0.1"},
+		"scaled down":           {sticky, "10.0.0.9", "StatefulSet", nil, "10.0.0.9"},
+		"NAD deleted":           {"", "10.0.0.9", "StatefulSet", nil, "10.0.0.9"},
+		"no longer sticky":      {plain, "10.0.0.9", "StatefulSet", nil, ""},
+		"still held":            {plain, "10.0.0.9*", "StatefulSet", nil, "10.0.0.9"},
+		"a user's claim":        {plain, "10.0.0.9", "", elsewhere, "10.0.0.9"},
+		"pod left":              {"", "10.0.0.9", "StatefulSet", elsewhere, ""},
+		"VM left":               {sticky, "10.0.0.9", "VirtualMachine", elsewhere, ""},
+		"pod is starting":       {sticky, "10.0.0.9", "StatefulSet", podWith(corev1.PodPending, "", primary), "10.0.0.9"},
+		"pod lost its link":     {sticky, "10.0.0.9", "StatefulSet", podWith(corev1.PodRunning, "x, ns/data@net1", primary), "10.0.0.9"},
+		"node's own network":    {sticky, "10.0.0.9", "StatefulSet", podWith(corev1.PodRunning, "", `[{"name":"ns/data"}]`), "10.0.0.9"},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			cluster := claimCluster{lease.NewMemory(), c.pod}
-			claim := lease.Claim{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "db-0.net1"}, Spec: lease.ClaimSpec{Network: "data", Interface: "net1"}}
-			if c.owner == "VirtualMachine" {
-				claim.Name = "db.net1"
-			}
-			if c.owner != "" {
-				claim = claim.OwnedBy(metav1.OwnerReference{Kind: c.owner, Name: "db"})
-			}
-			var leases []*lease.Lease
-			for entry := range strings.FieldsSeq(c.ips) {
-				ip := strings.TrimRight(entry, "*+")
-				l := lease.Object("", "ns/data", netip.MustParseAddr(ip))
-				l.Spec.Claim = &lease.Reference{Namespace: "ns", Name: claim.Name}
-				if entry != ip {
-					l.Spec.Holders = []lease.Holder{{Node: "a"}}
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newPruneRig(t, c.ipam, c.ips, c.owner)
+				r.pod = c.pod
+				all := strings.Join(r.claims[0].Status.IPs, " ")
+				r.keeps(time.Hour, all)
+				r.keeps(2*look, c.left)
+				raised := r.raised()
+				if released := slices.ContainsFunc(raised, func(e string) bool { return strings.Contains(e, ReasonReleased) }); released != (all != c.left) {
+					t.Errorf("got the events %q, want %s exactly if an address is released", raised, ReasonReleased)
 				}
-				if _, err := cluster.Create(t.Context(), l); err != nil {
-					t.Fatal(err)
-				}
-				if strings.HasSuffix(entry, "+") {
-					l.Spec.Holders = nil
-				}
-				leases, claim.Status.IPs = append(leases, l), append(claim.Status.IPs, ip)
-			}
-			var networks []lease.Network
-			if c.ipam != "" {
-				networks = append(networks, lease.ParseNetwork("ns/data", `{"type":"macvlan","ipam":{"type":"weft-ipam",`+c.ipam+`}}`))
-			}
-			p, claims := pruner{store: cluster, pods: cluster, log: slog.New(slog.DiscardHandler)}, []lease.Claim{claim}
-			for _, want := range []string{c.soon, c.atLast} {
-				err := p.prune(t.Context(), leases, claims, networks)
-				if got := strings.Join(claims[0].Status.IPs, " "); got != want || err != nil {
-					t.Errorf("%s: the claim has %q, %v; want %q", name, got, err, want)
-				}
-				<-time.After(idleTime)
-			}
+			})
 		})
 	}
+}
+
+func TestRevertedEditRestartsTheHour(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newPruneRig(t, sticky, "10.0.0.9", "VirtualMachine")
+		r.keeps(24*time.Hour, "10.0.0.9") // a long stop does not count
+		if r.reads > 160 {
+			t.Errorf("read the pod %d times in a day, want about once in %s", r.reads, maxReadPause)
+		}
+		for _, ipam := range []string{plain, sticky, plain} {
+			r.ipam = ipam
+			r.keeps(time.Hour, "10.0.0.9")
+			if got := lease.Unneeded(r.lease("10.0.0.9")); got != (ipam == plain) {
+				t.Errorf("with %s, Unneeded is %t", ipam, got)
+			}
+		}
+		r.keeps(look, "")
+		const unneeded = "Normal AddressUnneeded does not need 10.0.0.9, because its network is no longer sticky; unless that changes, it is released in 1h0m0s"
+		want := []string{unneeded, unneeded, "Normal AddressReleased released 10.0.0.9 after 1h0m0s, because its network is no longer sticky"}
+		if got := r.raised(); !slices.Equal(got, want) {
+			t.Errorf("got the events %q, want %q", got, want)
+		}
+	})
+}
+
+func TestOnlyAWantedAddressThatIsStillUnneededGoesSooner(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newPruneRig(t, sticky, "10.0.0.9 10.0.0.8 10.0.0.7", "StatefulSet")
+		r.pod = elsewhere
+		r.keeps(20*time.Minute, "10.0.0.9 10.0.0.8 10.0.0.7")
+		r.ask("10.0.0.8")
+		r.keeps(look, "10.0.0.9 10.0.0.7")
+		r.ask("10.0.0.7")
+		r.pod = nil // scaled down since the last read
+		r.keeps(look, "10.0.0.9 10.0.0.7")
+		r.pod = elsewhere
+		r.keeps(20*time.Minute, "10.0.0.9 10.0.0.7") // the old request has lapsed
+	})
 }

@@ -1,0 +1,85 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/weftnet/weft/api/v1alpha1"
+	"github.com/weftnet/weft/internal/ipam"
+)
+
+// standsInFor is the annotation that lists the addresses which a lease's claim had, latest first, and which
+// the network no longer allowed when the lease was created.
+const standsInFor = v1alpha1.Group + "/stands-in-for"
+
+// Earlier returns the addresses that the lease's workload gets back once its network allows them again.
+func Earlier(l *Lease) (addrs []netip.Addr) {
+	for text := range strings.FieldsSeq(l.Annotations[standsInFor]) {
+		addrs = append(addrs, parseIP(text))
+	}
+	return addrs
+}
+
+// displaced returns the value of standsInFor for a new address of a claim. It leaves out the addresses
+// that the pod gives up of its own accord, by a request or by moving to a node with another range.
+func (k *claimKeeper) displaced(c Claim, s *assignment) string {
+	if s.from.Requested.IsValid() {
+		return ""
+	}
+	ranges := slices.Concat(s.request.Ranges, k.node.network(s.request.Network).Ranges)
+	var texts []string
+	for _, addr := range c.Addresses() {
+		if addr.BitLen() == s.from.Subnet.Addr().BitLen() && !slices.ContainsFunc(ranges, func(r ipam.Range) bool { return r.Contains(addr) }) {
+			texts = append(texts, addr.String())
+		}
+	}
+	return strings.Join(texts, " ")
+}
+
+// preferEarlier replaces each of the listed addresses with the one that it stands in for, if the range
+// allows that again. It sends no request for a claim without such an address.
+func (k *claimKeeper) preferEarlier(ctx context.Context, c Claim, assignments []*assignment, listed, skip []netip.Addr) error {
+	for i, s := range assignments {
+		others := slices.DeleteFunc(c.Addresses(), func(addr netip.Addr) bool {
+			return !allows(s.from, addr) || slices.Contains(listed, addr) || slices.Contains(skip, addr)
+		})
+		if len(others) == 0 {
+			continue
+		}
+		var err error
+		if listed[i], err = k.earliest(ctx, c, s.request.Space, listed[i], others); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// earliest follows standsInFor from addr through those of others that the claim still has the lease of.
+func (k *claimKeeper) earliest(ctx context.Context, c Claim, space string, addr netip.Addr, others []netip.Addr) (netip.Addr, error) {
+	best := addr
+	for {
+		l, err := k.store.Get(ctx, Name(space, addr))
+		switch {
+		case errors.Is(err, ErrMissing):
+			return best, nil
+		case err != nil:
+			return best, err
+		case !sameClaim(l.Spec.Claim, c.reference()) || foreign(l, k.sched.now()):
+			return best, nil
+		}
+		best = addr
+		earlier := Earlier(l)
+		i := slices.IndexFunc(earlier, func(a netip.Addr) bool { return slices.Contains(others, a) })
+		if i < 0 {
+			return best, nil
+		}
+		addr = earlier[i]
+		others = slices.DeleteFunc(others, func(a netip.Addr) bool { return a == addr })
+	}
+}

@@ -1,0 +1,96 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/weftnet/weft/internal/ipam"
+)
+
+// keepsFor reports whether a claim has the lease of an address that a request allows. The claim then
+// serves the request whatever its network was called, because addresses belong to a space and not to a name.
+func (k *claimKeeper) keepsFor(ctx context.Context, c Claim, r *ipam.Request) (bool, error) {
+	for _, addr := range c.Addresses() {
+		if !slices.ContainsFunc(r.Ranges, func(from ipam.Range) bool { return !from.Outside && allows(from, addr) }) {
+			continue
+		}
+		switch l, err := k.store.Get(ctx, Name(r.Space, addr)); {
+		case errors.Is(err, ErrMissing):
+		case err != nil:
+			return false, err
+		case sameClaim(l.Spec.Claim, c.reference()):
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// matchRenamed gives each open request a claim of the workload from a network that the pod no longer names.
+func (k *claimKeeper) matchRenamed(ctx context.Context, m *claimMatcher, sameInterface bool) error {
+	for i := range m.requests {
+		r := &m.requests[i]
+		for j, c := range m.found {
+			if !m.open(i) || !m.leftBehind(c) || !m.free(c, r) || sameInterface && c.Spec.Interface != r.Interface {
+				continue
+			}
+			keeps, err := k.keepsFor(ctx, c, r)
+			if err != nil {
+				return err
+			}
+			if keeps {
+				m.claims[i] = &m.found[j]
+			}
+		}
+	}
+	return nil
+}
+
+// leftBehind reports whether a claim is the workload's, and for none of the requests' networks.
+func (m *claimMatcher) leftBehind(c Claim) bool {
+	return c.Sticky(m.pod.Name) && !slices.ContainsFunc(m.requests, func(r ipam.Request) bool { return r.CNIName == c.Spec.Network })
+}
+
+// joinOwn gives an assignment an address that an idle claim of its own workload keeps, as from the time when
+// the network was sticky. It reports whether it did. After an error, the pod's next attempt tries again.
+func (k *claimKeeper) joinOwn(ctx context.Context, s *assignment) bool {
+	before := s.claim
+	if before != nil && !s.from.Requested.IsValid() {
+		return false // stickyClaims has chosen among the workload's claims
+	}
+	for _, c := range k.ownClaims(ctx, s) {
+		for _, addr := range slices.DeleteFunc(c.Addresses(), func(addr netip.Addr) bool { return !allows(s.from, addr) }) {
+			s.claim = c.reference()
+			if err := k.node.join(ctx, s, addr); err == nil {
+				return true
+			}
+		}
+	}
+	s.claim = before
+	return false
+}
+
+// ownClaims returns the claims that are named after the assignment's VM, or its pod if that has an ordinal.
+func (k *claimKeeper) ownClaims(ctx context.Context, s *assignment) []Claim {
+	r := s.request
+	workload := s.holder.Pod
+	switch {
+	case r.VM:
+		p, _ := findPod(ctx, k.store, workload)
+		if p.Controller.Kind != vmiKind {
+			return nil
+		}
+		workload.Name = p.Controller.Name
+	case !strings.HasSuffix(strings.TrimRight(workload.Name, "0123456789"), "-"):
+		return nil
+	}
+	claims, _ := k.store.Claims(ctx, workload.Namespace)
+	return slices.DeleteFunc(claims, func(c Claim) bool {
+		return !c.Sticky(workload.Name) && !c.fromExtensions(workload.Name, r.Interface)
+	})
+}

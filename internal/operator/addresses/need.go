@@ -1,0 +1,144 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package addresses
+
+import (
+	"context"
+	"net/netip"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/facts"
+	"github.com/weftnet/weft/internal/ipam"
+	"github.com/weftnet/weft/internal/ipam/lease"
+	"github.com/weftnet/weft/internal/kube/rest"
+)
+
+// maxReadPause limits the time between two reads of an idle claim's pod, which otherwise doubles.
+const maxReadPause = 10 * time.Minute
+
+// Why a claim does not need an address.
+const (
+	whyReplaced  = "its interface has other addresses"
+	whyNotSticky = "its network is no longer sticky"
+	whyDetached  = "its pod runs without the network"
+)
+
+// networkIndex finds NADs by namespace/name and by CNI name.
+type networkIndex struct {
+	byName    map[string]lease.Network
+	byCNIName map[string][]lease.Network
+}
+
+func indexNetworks(networks []lease.Network) networkIndex {
+	index := networkIndex{map[string]lease.Network{}, map[string][]lease.Network{}}
+	for _, n := range networks {
+		index.byName[n.Name] = n
+		index.byCNIName[n.CNIName] = append(index.byCNIName[n.CNIName], n)
+	}
+	return index
+}
+
+// idleClaim is what is known about the pod of a claim without holders.
+type idleClaim struct {
+	since, read time.Time
+	detached    bool // at that read, the pod ran without the network
+}
+
+// unneeded returns the addresses that a claim's workload does not need, and why. With confirm, the answer
+// does not rely on an earlier read of the pod.
+func (p *pruner) unneeded(ctx context.Context, c *claimCheck, networks networkIndex, confirm bool) (_ []netip.Addr, why string, _ error) {
+	if held := slices.DeleteFunc(slices.Clone(c.leases), idle); len(held) > 0 {
+		c.state.idle = idleClaim{}
+		return replaced(c.Claim, held, networks.byName[held[0].NetworkOf(held[0].Spec.Holders[0])]), whyReplaced, nil
+	}
+	q, sticky := podsOf(c.Claim)
+	if !sticky || len(c.leases) == 0 || len(c.Status.IPs) == 0 {
+		return nil, "", nil
+	}
+	n := networks.byName[c.leases[0].Spec.Network]
+	n.Name = c.leases[0].Spec.Network // the NAD may be gone
+	named := append([]lease.Network{n}, networks.byCNIName[c.Spec.Network]...)
+	if n.Type != "" && !slices.ContainsFunc(named, func(n lease.Network) bool { return n.Keeps }) {
+		return c.Addresses(), whyNotSticky, nil
+	}
+	err := p.readPod(ctx, &c.state.idle, q, named, confirm)
+	if !c.state.idle.detached {
+		return nil, "", err
+	}
+	return c.Addresses(), whyDetached, nil
+}
+
+func idle(l *lease.Lease) bool { return len(l.Spec.Holders) == 0 }
+
+// replaced returns the claim's addresses that its interface neither holds nor gets back at its next start. It
+// returns none unless the interface holds an address of each range, which it does not during ADD and DEL.
+func replaced(c *lease.Claim, held []*lease.Lease, n lease.Network) []netip.Addr {
+	inUse := slices.DeleteFunc(c.Addresses(), func(addr netip.Addr) bool { return !leased(held, addr) })
+	lacks := func(r ipam.Range) bool { return !slices.ContainsFunc(inUse, r.Contains) }
+	if len(n.Ranges) == 0 || len(inUse) < len(n.Ranges) || slices.ContainsFunc(n.Ranges, lacks) {
+		return nil
+	}
+	return slices.DeleteFunc(c.Addresses(), func(addr netip.Addr) bool {
+		allowed := slices.ContainsFunc(n.Ranges, func(r ipam.Range) bool { return r.Contains(addr) })
+		earlier := slices.ContainsFunc(held, func(l *lease.Lease) bool { return slices.Contains(lease.Earlier(l), addr) })
+		return slices.Contains(inUse, addr) || allowed && earlier
+	})
+}
+
+func leased(leases []*lease.Lease, addr netip.Addr) bool {
+	return slices.ContainsFunc(leases, func(l *lease.Lease) bool { return l.Spec.Address == addr.String() })
+}
+
+// readPod updates an idle claim if its next read is due, or with confirm.
+func (p *pruner) readPod(ctx context.Context, c *idleClaim, q rest.Query, networks []lease.Network, confirm bool) error {
+	now := time.Now()
+	if c.since.IsZero() { // most claims are idle only while their pod is replaced
+		*c = idleClaim{since: now, read: now}
+		if !confirm {
+			return nil
+		}
+	}
+	if !confirm && now.Sub(c.read) < min(c.read.Sub(c.since), maxReadPause) {
+		return nil
+	}
+	c.read = now
+	pods, err := rest.List[corev1.Pod](ctx, p.pods, q)
+	pods = slices.DeleteFunc(pods, func(pod corev1.Pod) bool { return facts.Finished(pod.Status.Phase) })
+	c.detached = err == nil && len(pods) > 0 && !slices.ContainsFunc(pods, func(pod corev1.Pod) bool { return mayUse(&pod, networks) })
+	return err
+}
+
+// podsOf returns the query for the pods that a claim is named after, if an agent has created the claim.
+func podsOf(c *lease.Claim) (rest.Query, bool) {
+	q := rest.Query{Resource: rest.Pods(), Namespace: c.Namespace}
+	if len(c.OwnerReferences) != 1 || len(c.Finalizers) > 0 {
+		return q, false
+	}
+	switch owner := c.OwnerReferences[0]; owner.Kind {
+	case "StatefulSet":
+		ordinal, _, _ := strings.Cut(strings.TrimPrefix(c.Name, owner.Name), ".")
+		q.Fields = "metadata.name=" + owner.Name + ordinal
+		return q, c.Sticky(owner.Name + ordinal)
+	case "VirtualMachine":
+		q.Labels = "vm.kubevirt.io/name=" + owner.Name
+		return q, c.Sticky(owner.Name) && len(owner.Name) <= validation.LabelValueMaxLength
+	}
+	return q, false
+}
+
+// mayUse is false only if a pod runs, and neither requests nor reports a NAD with the name of one of the
+// networks. A ResourceClaim can name a NAD too.
+func mayUse(pod *corev1.Pod, networks []lease.Network) bool {
+	status := pod.Annotations[plan.StatusAnnotation]
+	words := strings.FieldsFunc(status+" "+pod.Annotations[plan.NetworksAnnotation], func(r rune) bool { return strings.ContainsRune("\" ,/@\t\r\n", r) })
+	return pod.Status.Phase != corev1.PodRunning || status == "" || len(pod.Spec.ResourceClaims) > 0 ||
+		slices.ContainsFunc(networks, func(n lease.Network) bool { return slices.Contains(words, path.Base(n.Name)) })
+}
