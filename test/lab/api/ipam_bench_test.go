@@ -7,6 +7,8 @@ import (
 	"flag"
 	"net"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -33,15 +35,35 @@ func (g gate) RoundTrip(req *http.Request) (*http.Response, error) {
 	return g.next.RoundTrip(req)
 }
 
-// serverCPU returns the API server's CPU time in seconds.
-func (r *ipamRig) serverCPU() float64 {
-	metrics, err := r.kube.Discovery().RESTClient().Get().AbsPath("/metrics").DoRaw(r.t.Context())
+// serverCPU returns the API server's CPU time in seconds. Its own metrics lack that in the lab.
+func serverCPU(b *testing.B) float64 {
+	b.Helper()
+	stats, _ := filepath.Glob("/proc/[0-9]*/stat")
+	for _, path := range stats {
+		text, _ := os.ReadFile(path) // other processes may end
+		_, after, found := strings.Cut(string(text), " (kube-apiserver) ")
+		if fields := strings.Fields(after); found && fields[1] == strconv.Itoa(lab.Cluster(b).PID()) {
+			user, _ := strconv.ParseFloat(fields[11], 64)
+			system, _ := strconv.ParseFloat(fields[12], 64)
+			return (user + system) / 100
+		}
+	}
+	b.Fatal("the control plane has no kube-apiserver process")
+	return 0
+}
+
+// operatorHeap starts an operator, and returns the size of its live heap in KiB.
+func (r *ipamRig) operatorHeap() float64 {
+	o := operate(r.t, "--enable-ipam", "--leader-election=false", "--pprof")
+	defer o.end(syscall.SIGTERM)
+	o.ready()
+	profile, err := o.get("/debug/pprof/heap?gc=1&debug=1")
 	r.must(err)
-	_, rest, _ := strings.Cut(string(metrics), "\nprocess_cpu_seconds_total ")
-	value, _, _ := strings.Cut(rest, "\n")
-	seconds, err := strconv.ParseFloat(value, 64)
+	_, after, _ := strings.Cut(profile, "# HeapAlloc = ")
+	value, _, _ := strings.Cut(after, "\n")
+	size, err := strconv.ParseFloat(value, 64)
 	r.must(err)
-	return seconds
+	return size / 1024
 }
 
 // BenchmarkIPAMReconnect restarts the API server under the nodes' lease watches. It reports the server's CPU
@@ -50,17 +72,11 @@ func (r *ipamRig) serverCPU() float64 {
 func BenchmarkIPAMReconnect(b *testing.B) {
 	const window = 40 * time.Second // longer than the longest pause of a watch
 	r, cp, n := newIPAMRig(b), lab.Cluster(b), *allocators
-	operatorKiB := func() int {
-		o := operate(b, "--enable-ipam", "--leader-election=false")
-		defer o.end(syscall.SIGTERM)
-		o.ready()
-		pause(b, 5*time.Second)
-		return o.anonymous()
-	}
-	empty := operatorKiB()
+	serverCPU(b) // fail early
+	empty := r.operatorHeap()
 	uses := make([][]lease.Use, n)
 	everyNode(n, func(i int) { uses[i] = r.leaseTo(i, *leasesPerNode) })
-	perLease := float64(operatorKiB()-empty) / float64(n**leasesPerNode)
+	perLease := (r.operatorHeap() - empty) / float64(n**leasesPerNode)
 
 	var shut atomic.Bool
 	everyNode(n, func(i int) {
@@ -69,9 +85,9 @@ func BenchmarkIPAMReconnect(b *testing.B) {
 		r.runAllocator(nodeName(i), conn, uses[i])
 	})
 	spent := func(d time.Duration) float64 {
-		before := r.serverCPU()
+		before := serverCPU(b)
 		pause(b, d)
-		return r.serverCPU() - before
+		return serverCPU(b) - before
 	}
 	for b.Loop() {
 		pause(b, 5*time.Second)
