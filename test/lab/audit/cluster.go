@@ -26,7 +26,8 @@ type Objects struct {
 
 // Lease is an AddressLease.
 type Lease struct {
-	Spec struct {
+	Metadata struct{ Labels map[string]string }
+	Spec     struct {
 		Space   string
 		Address netip.Addr
 		Claim   Reference

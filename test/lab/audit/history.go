@@ -16,13 +16,14 @@ import (
 )
 
 // keptUnused is how long a claim must keep its addresses while its pod runs without the network.
-const keptUnused = 10 * time.Minute
+const keptUnused = time.Hour
 
 // History compares each snapshot with the earlier ones. The zero value has none.
 type History struct {
 	pods     map[user][]netip.Addr
 	sticky   map[user]*kept // by the UID of the StatefulSet
 	networks map[string]Network
+	had      map[string][]netip.Addr // by pod name, on any network
 }
 
 // user is a pod on a network.
@@ -42,11 +43,13 @@ func (n Network) allows(a netip.Addr) bool { return n.Allows == nil || n.Allows(
 
 // Check records the snapshot's leased addresses. It returns an error if a pod's have changed without an
 // unplug, if a new interface has one that its network does not allow, or if a StatefulSet's pod did not
-// get back a sticky one that it does allow. An interface may have started before or after an edit of its
+// get back a sticky one that it does allow, or an earlier one. An interface may have started before or after an edit of its
 // network since the last snapshot.
 func (h *History) Check(s Snapshot) error {
 	if h.pods == nil {
-		h.pods, h.sticky = map[user][]netip.Addr{}, map[user]*kept{}
+		h.pods = map[user][]netip.Addr{}
+		h.sticky = map[user]*kept{}
+		h.had = map[string][]netip.Addr{}
 	}
 	before := h.networks
 	h.networks = map[string]Network{}
@@ -88,7 +91,15 @@ func (h *History) check(a attachment, was Network) error {
 	if owner := metav1.GetControllerOf(a.pod); a.network.Sticky && owner != nil && owner.Kind == "StatefulSet" {
 		u.uid = owner.UID
 		if k := h.sticky[u]; k != nil && !running && (!k.left || time.Since(k.used) < keptUnused) {
-			want = slices.DeleteFunc(slices.Clone(k.addresses), func(old netip.Addr) bool { return !was.allows(old) || !a.network.allows(old) })
+			want = slices.DeleteFunc(slices.Clone(k.addresses), func(old netip.Addr) bool {
+				returned := func(now netip.Addr) bool { return now.Is4() == old.Is4() && slices.Contains(h.had[u.pod], now) }
+				return !was.allows(old) || !a.network.allows(old) || slices.ContainsFunc(a.Addresses, returned)
+			})
+		}
+		for _, address := range a.Addresses {
+			if !slices.Contains(h.had[u.pod], address) {
+				h.had[u.pod] = append(h.had[u.pod], address)
+			}
 		}
 		h.sticky[u] = &kept{addresses: a.Addresses, used: time.Now()}
 	}

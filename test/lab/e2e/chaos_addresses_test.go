@@ -6,6 +6,7 @@ package e2e_test
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -27,6 +28,8 @@ func addressOperations() []chaosOperation {
 		{1, (*chaos).giveStickyAddressToGateway},
 		{1, (*chaos).moveSubnet},
 		{1, (*chaos).toggleSticky},
+		{2, (*chaos).revertEdit},
+		{2, (*chaos).renameNetwork},
 		{1, (*chaos).shareSegment},
 		{1, (*chaos).deleteLeases},
 		{1, (*chaos).reapplyLeaseCRD},
@@ -76,28 +79,94 @@ func (c *chaos) giveStickyAddressToGateway() {
 	c.editUnderStatefulSet(n)
 }
 
-// moveSubnet renumbers a network's IPv4 range. All pods restart, because the two subnets have no router.
+// moveSubnet renumbers a network's IPv4 range.
 func (c *chaos) moveSubnet() {
 	n := pick(c, c.networks[:2]...)
-	old, next := n.Subnets[0], n.Subnets[0].Addr().As4()
-	next[2]++
-	n.Subnets = []netip.Prefix{netip.PrefixFrom(netip.AddrFrom4(next), old.Bits()), n.Subnets[1]}
 	n.exclude, n.gateway = nil, netip.Addr{}
-	c.note("move %s from %s to %s", n.Name, old, n.Subnets[0])
+	c.setSubnet(n, nextSubnet(n.Subnets[0]))
+}
+
+func nextSubnet(p netip.Prefix) netip.Prefix {
+	next := p.Addr().As4()
+	next[2]++
+	return netip.PrefixFrom(netip.AddrFrom4(next), p.Bits())
+}
+
+// setSubnet restarts all pods, because the two subnets have no router.
+func (c *chaos) setSubnet(n *chaosNetwork, subnet netip.Prefix) {
+	c.note("move %s from %s to %s", n.Name, n.Subnets[0], subnet)
+	n.Subnets = []netip.Prefix{subnet, n.Subnets[1]}
 	c.nad(n.Name, n.config())
 	for _, w := range c.workloads {
 		c.restart(w)
 	}
+}
+
+// undoable picks a sticky network of the StatefulSet, and returns the addresses of its pods there. It restarts
+// them first, so that none has an address which it would exchange for an earlier one.
+func (c *chaos) undoable() (*chaosNetwork, map[netip.Addr]string) {
+	db := c.workloads[1]
+	n := pick(c, slices.DeleteFunc(slices.Clone(c.networks[:2]), func(n *chaosNetwork) bool { return !strings.Contains(db.networks, n.Name) })...)
+	c.restart(db)
+	return n, c.statefulAddresses(n)
+}
+
+// statefulAddresses returns the StatefulSet's pods by address, from leases that the audit has compared with the kernel.
+func (c *chaos) statefulAddresses(n *chaosNetwork) map[netip.Addr]string {
 	c.audit()
-	c.awaitClaims("the old addresses to be released", func(claim audit.Claim, ip netip.Addr, leases []audit.Lease) bool {
-		return !old.Contains(ip) || !slices.ContainsFunc(leases, func(l audit.Lease) bool {
-			return l.Spec.Claim.Name == claim.Metadata.Name && len(l.Spec.Holders) > 0
-		})
+	pods := map[netip.Addr]string{}
+	for _, l := range c.objects().Leases {
+		for _, h := range l.Spec.Holders {
+			if strings.HasPrefix(h.Pod.Name, "db-") && n.allows(l.Spec.Address) {
+				pods[l.Spec.Address] = h.Pod.Name
+			}
+		}
+	}
+	return pods
+}
+
+func (c *chaos) wantAddresses(n *chaosNetwork, want map[netip.Addr]string) {
+	c.t.Helper()
+	if got := c.statefulAddresses(n); len(want) == 0 || !maps.Equal(got, want) {
+		c.t.Fatalf("the StatefulSet has %v on %s, want its earlier addresses %v", got, n.Name, want)
+	}
+}
+
+// awaitUnneeded waits until the operator has noticed that one of the addresses is not needed.
+func (c *chaos) awaitUnneeded(addresses map[netip.Addr]string) {
+	c.audit()
+	c.await("the operator to notice the edit", func([]audit.Sandbox) error {
+		for _, l := range c.objects().Leases {
+			if _, unneeded := l.Metadata.Labels["holder.weftnet.github.io/unneeded_address"]; unneeded && addresses[l.Spec.Address] != "" {
+				return nil
+			}
+		}
+		return fmt.Errorf("none of %v is unneeded", addresses)
 	})
 }
 
+// revertEdit restarts the StatefulSet during a mistake in its network, and again after the correction.
+func (c *chaos) revertEdit() {
+	n, before := c.undoable()
+	subnet, exclude := n.Subnets[0], n.exclude
+	if pick(c, false, true) {
+		c.setSubnet(n, nextSubnet(subnet))
+		c.awaitUnneeded(before)
+		c.setSubnet(n, subnet)
+	} else {
+		n.exclude = slices.AppendSeq(slices.Clone(exclude), maps.Keys(before))
+		c.note("exclude %s from %s by mistake", n.exclude, n.Name)
+		c.editUnderStatefulSet(n)
+		c.awaitUnneeded(before)
+		n.exclude = exclude
+		c.note("revert that")
+		c.editUnderStatefulSet(n)
+	}
+	c.wantAddresses(n, before)
+}
+
 func (c *chaos) toggleSticky() {
-	n := pick(c, c.networks[:2]...)
+	n, before := c.undoable()
 	set := func(sticky bool) {
 		n.Sticky = sticky
 		c.note("set sticky of %s to %t", n.Name, sticky)
@@ -105,15 +174,31 @@ func (c *chaos) toggleSticky() {
 		c.restart(c.workloads[1])
 	}
 	set(false)
-	c.audit()
-	c.awaitClaims("the claims to be released", func(claim audit.Claim, ip netip.Addr, leases []audit.Lease) bool {
-		return claim.Spec.Network != n.Name || !isLeased(leases, ip)
-	})
+	c.awaitUnneeded(before)
 	set(true)
+	c.wantAddresses(n, before)
 }
 
-func isLeased(leases []audit.Lease, ip netip.Addr) bool {
-	return slices.ContainsFunc(leases, func(l audit.Lease) bool { return l.Spec.Address == ip })
+// renameNetwork gives a NAD another name, and then its own again.
+func (c *chaos) renameNetwork() {
+	n, before := c.undoable()
+	for _, name := range []string{"renamed", n.Name} {
+		old := n.Name
+		n.Name = name
+		c.note("rename %s to %s", old, name)
+		c.nad(name, n.config())
+		c.publish()
+		for _, w := range c.workloads {
+			w.networks = strings.Replace(w.networks, old, name, 1)
+			c.restart(w)
+		}
+		c.wantAddresses(n, before)
+		c.kubectl("delete", "service", old)
+		c.deleteNAD(old)
+		c.awaitClaims("the claims to follow their network", func(claim audit.Claim, ip netip.Addr, _ []audit.Lease) bool {
+			return before[ip] == "" || claim.Spec.Network == name
+		})
+	}
 }
 
 // awaitClaims waits until ok accepts each address of each claim.

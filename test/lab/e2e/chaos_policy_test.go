@@ -75,7 +75,7 @@ func (c *chaos) applyPolicy() {
 	body := fmt.Sprintf(`
 apiVersion: k8s.cni.cncf.io/v1beta1
 kind: MultiNetworkPolicy
-metadata: {name: all, annotations: {k8s.v1.cni.cncf.io/policy-for: "storage, backend, extra, legacy"}}
+metadata: {name: all, annotations: {k8s.v1.cni.cncf.io/policy-for: "storage, backend, extra, legacy, twin, renamed"}}
 spec: {podSelector: {}, ingress: [{from: %s, ports: %s}], egress: %s}`, peers, ports, egress)
 	c.must(c.kube.RESTClient().Patch(types.ApplyPatchType).AbsPath("/apis/k8s.cni.cncf.io/v1beta1/namespaces", c.ns, "multi-networkpolicies/all").
 		Param("fieldManager", "chaos").Body([]byte(body)).Do(c.t.Context()).Error())
