@@ -23,7 +23,8 @@ const (
 
 // Limits that bound the size of a request and of an error.
 const (
-	maxAddresses = 64 // for ranges, static addresses and requested addresses each
+	maxAddresses = 64   // for ranges, static addresses and requested addresses each
+	maxMembers   = 1024 // of one list in ranges
 	maxExcludes  = 4096
 	maxSpace     = 253
 	maxProblems  = 50
@@ -33,7 +34,8 @@ const (
 type Config struct {
 	Type  string
 	Space string // network_name
-	// Ranges has the top-level range first, and Fields the key of each, such as "ipam.range".
+	// Ranges has the top-level range first, and Fields the key of each, such as "ipam.range". Ranges and
+	// Routes have the entries for all nodes, except in the result of ForNode.
 	Ranges []Range
 	Fields []string
 	Static []Address
@@ -56,6 +58,11 @@ type Config struct {
 	nextHops []Set
 	// onHost holds the gateways that the plugin assigns to the host.
 	onHost []Router
+	// members holds, for each of Ranges, those of all nodes, and routeList their routes.
+	members   [][]member
+	routeList []route
+	located   bool     // by ForNode or ForAnyNode
+	elsewhere []member // those that ForNode has left out
 }
 
 // Router is an address that a key names as a gateway or next hop.
@@ -160,6 +167,7 @@ func Parse(plugin, flat []byte) (*Config, error) {
 	p.static(k.Addresses)
 	p.routes(k.Routes)
 	p.ranges(&k)
+	p.checkNextHops()
 	if dns, _ := json.Marshal(k.DNS); string(dns) != "{}" { // cannot fail for strings
 		p.DNS = dns
 	}
@@ -269,29 +277,44 @@ func (p *parser) static(all []staticKeys) {
 
 // routes validates the routes. Plugins parse them again, and reject leading zeros.
 func (p *parser) routes(all []json.RawMessage) {
-	for i, raw := range all {
-		at := fmt.Sprintf("ipam.routes[%d]", i)
-		var route struct {
+	for i, entry := range all {
+		nodes, at, raw := p.selected(fmt.Sprintf("ipam.routes[%d]", i), entry)
+		if raw == nil {
+			continue
+		}
+		var keys struct {
 			Dst string `json:"dst"`
 			GW  string `json:"gw"`
 		}
-		if problem := decode(at, raw, &route); problem != nil {
+		if problem := decode(at, raw, &keys); problem != nil {
 			p.errorf(problem.Field, "%s", problem.Text)
 			continue
 		}
-		if _, err := netip.ParsePrefix(route.Dst); err != nil {
-			p.errorf(at+".dst", notCIDR, quote(route.Dst))
+		if _, err := netip.ParsePrefix(keys.Dst); err != nil {
+			p.errorf(at+".dst", notCIDR, quote(keys.Dst))
 		}
-		if gw, err := netip.ParseAddr(route.GW); route.GW != "" && (err != nil || gw.Zone() != "") {
-			p.errorf(at+".gw", notAddr, quote(route.GW))
+		if gw, err := netip.ParseAddr(keys.GW); keys.GW != "" && (err != nil || gw.Zone() != "") {
+			p.errorf(at+".gw", notAddr, quote(keys.GW))
 		}
-		if gw := parseAddr(route.GW); gw.IsValid() {
+		if gw := parseAddr(keys.GW); gw.IsValid() {
 			p.Routers = append(p.Routers, Router{Field: at + ".gw", Addr: gw, nextHop: true})
 		}
+		p.routeList = append(p.routeList, route{text: raw, gateway: parseAddr(keys.GW), nodes: nodes, field: at})
 	}
-	if len(all) > 0 {
-		p.Routes, _ = json.Marshal(all) // cannot fail for decoded JSON
+	p.Routes = routesText(p.routeList)
+}
+
+// routesText returns the routes as a JSON array, or nil if there are none.
+func routesText(routes []route) json.RawMessage {
+	if len(routes) == 0 {
+		return nil
 	}
+	texts := make([]json.RawMessage, len(routes))
+	for i, r := range routes {
+		texts[i] = r.text
+	}
+	text, _ := json.Marshal(texts) // cannot fail for decoded JSON
+	return text
 }
 
 // gateway parses and reserves an optional gateway.

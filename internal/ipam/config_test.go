@@ -233,6 +233,7 @@ func FuzzParse(f *testing.F) {
 	for _, test := range validConfigs {
 		f.Add(test.members)
 	}
+	f.Add(zones)
 	f.Fuzz(func(t *testing.T, members string) {
 		c, err := parseMembers(members, "")
 		if err != nil {

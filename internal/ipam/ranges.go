@@ -46,7 +46,8 @@ type element struct {
 	Gateway string `json:"gateway"` // empty in the ipam object's own element: ipam.gateway may apply to other ranges too
 	Part    Part   `json:"-"`       // the element's bounds and gateway; zero if its subnet is invalid
 
-	at string // the path before the element's keys in messages, such as "ipam.ipRanges[0]."
+	nodes Selector
+	at    string // the path before the element's keys in messages, such as "ipam.ipRanges[0]."
 }
 
 // field names the key that has the element's subnet.
@@ -98,7 +99,7 @@ func (p *parser) ranges(k *keys) {
 // nestedSets decodes ipRanges and ranges. An interface gets one address from each set.
 func (p *parser) nestedSets(k *keys) (sets [][]*element) {
 	for i, raw := range k.IPRanges {
-		sets = append(sets, p.appendElement(nil, fmt.Sprintf("ipam.ipRanges[%d]", i), raw))
+		sets = append(sets, p.appendElement(nil, fmt.Sprintf("ipam.ipRanges[%d]", i), raw, nil))
 	}
 	for i, raw := range k.RangeSets {
 		at := fmt.Sprintf("ipam.ranges[%d]", i)
@@ -108,16 +109,18 @@ func (p *parser) nestedSets(k *keys) (sets [][]*element) {
 			continue
 		}
 		var set []*element
-		for j := 0; j < len(members) && p.fits(at, len(members), maxAddresses); j++ {
-			set = p.appendElement(set, fmt.Sprintf("%s[%d]", at, j), members[j])
+		for j := 0; j < len(members) && p.fits(at, len(members), maxMembers); j++ {
+			if nodes, path, object := p.selected(fmt.Sprintf("%s[%d]", at, j), members[j]); object != nil {
+				set = p.appendElement(set, path, object, nodes)
+			}
 		}
 		sets = append(sets, set)
 	}
 	return sets
 }
 
-func (p *parser) appendElement(set []*element, at string, raw json.RawMessage) []*element {
-	e := &element{at: at + "."}
+func (p *parser) appendElement(set []*element, at string, raw json.RawMessage, nodes Selector) []*element {
+	e := &element{at: at + ".", nodes: nodes}
 	p.checkKeys(at, raw, rangeNames, hostLocalNames+" gateway")
 	if problem := decode(at, raw, e); problem != nil {
 		p.errorf(problem.Field, "%s", problem.Text)
@@ -218,34 +221,56 @@ func (p *parser) addRange(set []*element, unusable Set) {
 	if len(set) == 0 || slices.ContainsFunc(set, func(e *element) bool { return !e.Part.Subnet.IsValid() }) {
 		return // the parser has already reported the empty set or the invalid subnet
 	}
-	field, first := set[0].field(), set[0].Part
-	r := Range{Subnet: first.Subnet, Gateway: first.Gateway}
-	var bounds Set
-	for _, e := range set {
-		if e.Part.First.BitLen() != first.First.BitLen() {
+	field := set[0].field()
+	members := make([]member, len(set))
+	for i, e := range set {
+		if e.Part.First.BitLen() != set[0].Part.First.BitLen() {
 			p.errorf(e.field(), "is not in the IP family of %s; for an address of each family, put them in separate lists", field)
 			return
 		}
-		if len(bounds.Intersect(Set{e.Part.Interval})) > 0 {
+		members[i] = member{Part: e.Part, nodes: e.nodes, field: e.field()}
+		if slices.ContainsFunc(members[:i], func(m member) bool { return m.Contains(e.Part.First) || e.Part.Contains(m.First) }) {
 			p.errorf(e.field(), "overlaps an earlier range in its list")
 		}
-		for r.Subnet.Bits() > e.Part.Subnet.Bits() || !r.Subnet.Contains(e.Part.First) {
+	}
+	r, bounds := joinMembers(members)
+	available := bounds.Subtract(unusable)
+	routers := addressesOf(p.Routers)
+	r.Usable = available.Subtract(routers)
+	const empty = "has no usable address: exclude, addresses, gateways and next hops cover all of %s"
+	if len(r.Usable) == 0 {
+		p.errorf(field, empty, bounds)
+	}
+	for _, m := range members { // other nodes still work
+		if m.selective() && len(Set{m.Interval}.Intersect(r.Usable)) == 0 {
+			p.warnf(m.field, empty, m.Interval)
+		}
+	}
+	if i := slices.IndexFunc(p.Ranges, func(o Range) bool { return len(Set(o.Usable).Intersect(r.Usable)) > 0 }); i >= 0 {
+		p.warnf(field, "overlaps %s; an interface gets one address from each range", p.Fields[i])
+	}
+	p.Ranges = append(p.Ranges, r)
+	p.Fields = append(p.Fields, field)
+	p.members = append(p.members, members)
+	p.nextHops = append(p.nextHops, available.Intersect(routers))
+}
+
+// joinMembers returns the range, without Usable, of members of one IP family, and all addresses within their limits.
+func joinMembers(members []member) (Range, Set) {
+	first := members[0]
+	r := Range{Subnet: first.Subnet, Gateway: first.Gateway}
+	var bounds []Interval
+	for _, m := range members {
+		for r.Subnet.Bits() > m.Subnet.Bits() || !r.Subnet.Contains(m.First) {
 			r.Subnet = netip.PrefixFrom(r.Subnet.Addr(), r.Subnet.Bits()-1).Masked()
 		}
-		bounds, r.Parts = NewSet(append(bounds, e.Part.Interval)...), append(r.Parts, e.Part)
+		bounds = append(bounds, m.Interval)
+		r.Parts = append(r.Parts, m.Part)
 	}
 	if slices.ContainsFunc(r.Parts, func(o Part) bool { return o.Subnet != first.Subnet || o.Gateway != first.Gateway }) {
 		r.Gateway = netip.Addr{}
 	} else {
 		r.Parts = nil
 	}
-	available, routers := bounds.Subtract(unusable), addressesOf(p.Routers)
-	if r.Usable = available.Subtract(routers); len(r.Usable) == 0 {
-		p.errorf(field, "has no usable address: exclude, addresses, gateways and next hops cover all of %s", bounds)
-	}
-	if i := slices.IndexFunc(p.Ranges, func(o Range) bool { return len(Set(o.Usable).Intersect(r.Usable)) > 0 }); i >= 0 {
-		p.warnf(field, "overlaps %s; an interface gets one address from each range", p.Fields[i])
-	}
-	p.Ranges, p.Fields = append(p.Ranges, r), append(p.Fields, field)
-	p.nextHops = append(p.nextHops, available.Intersect(routers))
+	return r, NewSet(bounds...)
 }

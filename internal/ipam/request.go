@@ -16,7 +16,12 @@ import (
 // named it, is leased instead of a picked address; any other is leased in addition. Each of gateways
 // applies to the requested and static addresses in its subnet. routers are further next hops of the pod.
 // Like the gateways, they are never picked and cannot be requested, because a pod is not its own router.
+//
+// If the configuration has Selectors, call it on the result of ForNode.
 func (c *Config) Request(ips, gateways []string, routers ...Router) (Request, error) {
+	if len(c.Selectors()) > 0 {
+		return Request{}, errNoNode
+	}
 	r := Request{
 		Space: c.Space, Ranges: slices.Clone(c.Ranges), Order: c.Order, Sticky: c.Sticky, Whereabouts: c.Type == TypeWhereabouts,
 		Probe: c.Probe, Static: slices.Clone(c.Static), Routes: c.Routes, DNS: c.DNS,
@@ -37,7 +42,7 @@ func (c *Config) Request(ips, gateways []string, routers ...Router) (Request, er
 		r.Ranges[i].Usable = Set(v.Usable).Subtract(addressesOf(routers))
 	}
 	for _, text := range ips {
-		if err := r.addRequested(strings.TrimSpace(text), slices.Concat(c.onHost, routers), c.nextHops); err != nil {
+		if err := r.addRequested(strings.TrimSpace(text), slices.Concat(c.onHost, routers), c); err != nil {
 			return Request{}, err
 		}
 	}
@@ -61,7 +66,7 @@ func (r *Request) setGateway(gateway netip.Addr) {
 	}
 }
 
-func (r *Request) addRequested(text string, routers []Router, nextHops []Set) error {
+func (r *Request) addRequested(text string, routers []Router, c *Config) error {
 	a, prefix := parseAddr(text), parsePrefix(text)
 	if prefix.IsValid() {
 		a = prefix.Addr()
@@ -69,10 +74,13 @@ func (r *Request) addRequested(text string, routers []Router, nextHops []Set) er
 	if !a.IsValid() {
 		return fmt.Errorf(notAddr, quote(text))
 	}
+	if err := c.checkNode(a); err != nil {
+		return err
+	}
 	if i := slices.IndexFunc(routers, func(o Router) bool { return o.Addr.Unmap() == a }); i >= 0 {
 		return fmt.Errorf("%s belongs to a router (%s); request another address", a, routers[i].Field)
 	}
-	if i := slices.IndexFunc(nextHops, func(s Set) bool { return s.Contains(a) }); i >= 0 {
+	if i := slices.IndexFunc(c.nextHops, func(s Set) bool { return s.Contains(a) }); i >= 0 {
 		r.Ranges[i].Usable = NewSet(append([]Interval{only(a)}, r.Ranges[i].Usable...)...)
 	}
 	free := slices.IndexFunc(r.Ranges, func(v Range) bool { return v.Contains(a) && !v.Requested.IsValid() })

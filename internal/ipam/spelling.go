@@ -59,6 +59,8 @@ func (p *parser) checkKeys(field string, object []byte, names, more string) {
 			p.tolerated(at, "is written twice, so one value would be ignored; keep one")
 		case known:
 			seen[strings.ToLower(key)] = true
+		case p.Type != TypeWhereabouts && strings.EqualFold(key, "nodes"):
+			p.errorf(at, `has no effect here; write "ranges": [[{"nodes": {"LABEL": "VALUE"}, "use": {"subnet": ...}}]]`)
 		case want != "" && listed(names, want):
 			p.tolerated(at, "is an unknown key and has no effect; did you mean %s?", want)
 		default:

@@ -13,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -39,6 +40,7 @@ import (
 	"github.com/weftnet/weft/internal/ipam/lease"
 	"github.com/weftnet/weft/internal/ipam/takeover"
 	"github.com/weftnet/weft/internal/kube/informers"
+	"github.com/weftnet/weft/internal/kube/rest"
 )
 
 // Reasons of events on pods.
@@ -47,6 +49,9 @@ const (
 	ReasonConflict = "AddressConflict" // a running pod's address is leased to another pod
 	ReasonReplaced = "AddressReplaced" // a claim's address has given way to a new one
 )
+
+// nodeTimeout bounds the request for the labels of the node.
+const nodeTimeout = 10 * time.Second
 
 // Options holds the parts of the agent that a Manager uses.
 type Options struct {
@@ -59,6 +64,8 @@ type Options struct {
 // Manager is the node's allocator. It is safe for concurrent use.
 type Manager struct {
 	*lease.Allocator
+	api     *rest.Client
+	node    string
 	order   ipam.Order
 	probe   bool
 	records leases.Records
@@ -72,6 +79,7 @@ type Manager struct {
 func New(o Options, log *slog.Logger) (*Manager, error) {
 	store := lease.NewAPI(o.Cluster.API().JSON())
 	m := &Manager{
+		api: store.Client(), node: o.Config.NodeName,
 		order: ipam.Order(o.Config.IPAM.Order), probe: o.Config.IPAM.Probe, cluster: o.Cluster,
 		records: leases.Records{StateDir: o.Config.StateDir, Boot: journal.BootID(), SocketDir: o.Config.SocketDir},
 	}
@@ -155,6 +163,21 @@ func (m *Manager) Types() []string {
 		return []string{ipam.Type, ipam.TypeWhereabouts}
 	}
 	return []string{ipam.Type}
+}
+
+// NodeLabels reads the labels of the agent's Node. One request per pod that needs them costs the API server
+// less than a watch on every node, and a pod never gets a range for a label that has changed.
+func (m *Manager) NodeLabels(ctx context.Context) (map[string]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
+	defer cancel()
+	n, err := m.api.Get(ctx, rest.Nodes(), "", m.node)
+	if rest.Code(err) == http.StatusForbidden {
+		err = fmt.Errorf("%w; apply deploy/ipam/rbac.yaml of this release", err)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the labels of node %s, on which a network's ranges or routes depend: %w", m.node, err)
+	}
+	return n.Meta.Labels, nil
 }
 
 // AllocateSandbox answers weft-cni's allocate request.

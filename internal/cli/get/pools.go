@@ -24,15 +24,16 @@ type PoolList struct {
 	Unseen []string `json:"unseen"`
 }
 
-// A Pool is one range of a network whose addresses Weft allocates.
+// A Pool is one range of a network whose addresses Weft allocates, or its part for some nodes.
 type Pool struct {
-	Namespace string       `json:"namespace"`
-	Name      string       `json:"name"`            // of the NAD
-	Space     string       `json:"space,omitempty"` // network_name
-	Range     netip.Prefix `json:"range,omitzero"`
-	Usable    ipam.Set     `json:"usable"`
-	Order     ipam.Order   `json:"order,omitempty"` // if the network decides it
-	Size      *big.Int     `json:"size"`
+	Namespace string        `json:"namespace"`
+	Name      string        `json:"name"`            // of the NAD
+	Space     string        `json:"space,omitempty"` // network_name
+	Range     netip.Prefix  `json:"range,omitzero"`
+	Nodes     ipam.Selector `json:"nodes,omitempty"` // the labels of the nodes that use it
+	Usable    ipam.Set      `json:"usable"`
+	Order     ipam.Order    `json:"order,omitempty"` // if the network decides it
+	Size      *big.Int      `json:"size"`
 	// Used counts the leases in Usable, including those of other networks in the space.
 	Used int      `json:"used"`
 	Free *big.Int `json:"free"`
@@ -98,10 +99,12 @@ func (l *PoolList) add(n Network) {
 		if c.Path != "" {
 			l.Unseen = append(l.Unseen, fmt.Sprintf("the IPAM defaults of network %s/%s: configuration_path is a file on each node", n.Namespace, n.Name))
 		}
-		for _, r := range c.Ranges {
-			p.Space, p.Order, p.Range, p.Usable, p.Size = c.Space, c.Order, r.Subnet, r.Usable, exactSize(r.Usable)
-			p.Free = p.Size
-			l.Pools = append(l.Pools, p)
+		for _, r := range c.Pools() {
+			size := exactSize(r.Usable)
+			l.Pools = append(l.Pools, Pool{
+				Namespace: n.Namespace, Name: n.Name, Space: c.Space, Order: c.Order,
+				Range: r.Subnet, Nodes: r.Nodes, Usable: append(ipam.Set{}, r.Usable...), Size: size, Free: size,
+			})
 		}
 	}
 }
@@ -146,6 +149,13 @@ func (l *PoolList) rows() [][]string {
 			cells = []string{output.Dash(p.Space), p.Range.String(), shortCount(p.Size), strconv.Itoa(p.Used), shortCount(p.Free), p.Usable.String()}
 		}
 		rows = append(rows, slices.Concat([]string{p.Namespace, p.Name}, cells, []string{p.Problem}))
+	}
+	if slices.ContainsFunc(l.Pools, func(p Pool) bool { return len(p.Nodes) > 0 }) {
+		const afterRange = 4
+		rows[0] = slices.Insert(rows[0], afterRange, "NODES")
+		for i, p := range l.Pools {
+			rows[i+1] = slices.Insert(rows[i+1], afterRange, output.Dash(p.Nodes.String()))
+		}
 	}
 	return rows
 }

@@ -41,6 +41,8 @@ type request struct {
 	Cut       string        `json:"cut,omitempty"`
 	Keep      bool          `json:"keep,omitempty"`
 	Timeout   time.Duration `json:"timeout"`
+
+	NodeLabels map[string]string `json:"nodeLabels,omitempty"`
 }
 
 // answer is the child's message to the parent.
@@ -129,7 +131,7 @@ func (i *inside) run(ctx context.Context, kept <-chan struct{}) error {
 			i.progress("whereabouts is not installed, so Weft's allocator serves its networks")
 		}
 		var err error
-		if i.agent, err = startLocalAgent(ctx, i.set, i.runtime, mode, i.stderr); err != nil {
+		if i.agent, err = i.startLocalAgent(ctx, mode); err != nil {
 			return fmt.Errorf("start the address allocator: %w", err)
 		}
 	}

@@ -7,8 +7,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -51,18 +51,23 @@ func (r *runtime) ipamMode(needs hostNeeds) plan.IPAMMode {
 type localAgent struct {
 	set       *manifests.Set
 	mode      plan.IPAMMode
+	labels    map[string]string // of the simulated node
 	store     *lease.Memory
 	records   leases.Records
 	allocator *lease.Allocator
 }
 
 // startLocalAgent serves weft-cni until the process exits, and points the runtime at it.
-func startLocalAgent(ctx context.Context, set *manifests.Set, r *runtime, mode plan.IPAMMode, stderr io.Writer) (*localAgent, error) {
-	if err := r.useAgent(); err != nil {
+func (i *inside) startLocalAgent(ctx context.Context, mode plan.IPAMMode) (*localAgent, error) {
+	if err := i.runtime.useAgent(); err != nil {
 		return nil, err
 	}
-	log := slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: slog.LevelError}))
-	a := &localAgent{set: set, mode: mode, store: lease.NewMemory(), records: leases.Records{StateDir: stateDir, Boot: journal.BootID()}}
+	log := slog.New(slog.NewTextHandler(i.stderr, &slog.HandlerOptions{Level: slog.LevelError}))
+	a := &localAgent{set: i.set, mode: mode, labels: i.NodeLabels, store: lease.NewMemory(), records: leases.Records{StateDir: stateDir, Boot: journal.BootID()}}
+	if first := firstLabels(i.set.NADs); len(a.labels) == 0 && len(first) > 0 {
+		a.labels = first
+		i.progress("simulated node with labels %s; choose others with --node-labels", first)
+	}
 	a.allocator = lease.New(lease.Config{Store: a.store, Node: "sandbox", Journal: a.records.Journal, Check: a.records.Check, Log: log})
 	s, err := server.New(agentSocket, 0o600, func(ctx context.Context, req protocol.Request) protocol.Response {
 		return planner.Handle(ctx, req, func(*netconf.Conf) (planner.Source, error) { return a, nil }, nil)
@@ -117,6 +122,27 @@ func (a *localAgent) Warnings() []cnierr.Warning { return nil }
 
 // IPAM implements planner.IPAMSource.
 func (a *localAgent) IPAM() plan.IPAMMode { return a.mode }
+
+// NodeLabels implements planner.Allocator.
+func (a *localAgent) NodeLabels(context.Context) (map[string]string, error) { return a.labels, nil }
+
+// firstLabels returns the labels of a node that gets the first range of each network, as far as they agree.
+func firstLabels(nads []manifests.NAD) ipam.Selector {
+	labels := ipam.Selector{}
+	for _, nad := range nads {
+		configs, _ := ipam.ParseNetwork([]byte(nad.Config), nil) // ADD reports the error
+		for _, c := range configs {
+			for _, s := range c.Selectors() {
+				merged := maps.Clone(s)
+				maps.Copy(merged, labels)
+				if s.Matches(merged) {
+					labels = merged
+				}
+			}
+		}
+	}
+	return labels
+}
 
 // Allocate implements planner.Allocator. It ignores IPAMClaims, because no pod has a successor here.
 func (a *localAgent) Allocate(ctx context.Context, req protocol.AllocateRequest) ([]ipam.Result, error) {

@@ -30,6 +30,8 @@ type Options struct {
 	Cut      string        // host link to set down before probing
 	Keep     bool          // leave the pods running
 	Timeout  time.Duration // excludes teardown
+	// NodeLabels select among the ranges and routes of weft-ipam. Without any, the first ones apply.
+	NodeLabels map[string]string
 	// Command starts Inside in a new process.
 	Command []string
 	Stderr  io.Writer // progress
@@ -52,7 +54,7 @@ const stopTime = teardownTimeout + 15*time.Second
 // Run attaches and probes the pods. If ctx is cancelled, it tears them down and returns a partial
 // report.
 func Run(ctx context.Context, opts Options) (*Report, error) {
-	o := request{Cut: opts.Cut, Keep: opts.Keep, Timeout: opts.Timeout}
+	o := request{Cut: opts.Cut, Keep: opts.Keep, Timeout: opts.Timeout, NodeLabels: opts.NodeLabels}
 	err := o.readInput(ctx, opts.Input, opts.Stderr)
 	if err == nil {
 		o.BinDirs, err = pluginDirs(opts.BinDirs)

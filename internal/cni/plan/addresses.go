@@ -136,10 +136,14 @@ func (p *planner) requestAddresses() {
 		if s.addressing == nil {
 			continue
 		}
+		conf := p.forNode(s)
+		if conf == nil {
+			continue
+		}
 		var request ipam.Request
 		ips, field, err := p.requestedIPs(s)
 		if err == nil {
-			request, err = s.addressing.conf.Request(ips, p.argList("GATEWAY"), routers...)
+			request, err = conf.Request(ips, p.argList("GATEWAY"), routers...)
 		}
 		if err != nil {
 			p.draftErrorf(s, field, "network %s: %w", s.Network, err)
@@ -151,11 +155,30 @@ func (p *planner) requestAddresses() {
 		}
 		s.IPAM, s.IPAMPlugin = &request, s.addressing.plugin
 		p.clearIPAM(s)
-		p.explainAddresses(s)
+		p.explainAddresses(s, conf)
 		if size += confBytes(&s.Attachment); size > MaxConfs {
 			return // checkSize reports it
 		}
 	}
+}
+
+// forNode returns a draft's IPAM configuration for the pod's node, or nil after recording an error.
+func (p *planner) forNode(s *draft) *ipam.Config {
+	conf := s.addressing.conf
+	switch {
+	case len(conf.Selectors()) == 0:
+		return conf
+	case p.exists(s): // it keeps its addresses, so a changed label must not block the pod's other networks
+		return conf.ForAnyNode()
+	case p.in.NodeLabels == nil:
+		p.out.WantsNodeLabels = true
+		return conf.ForAnyNode()
+	}
+	own, err := conf.ForNode(p.in.NodeLabels)
+	for _, problem := range ipam.Problems(err) {
+		p.ipamErrorf(s.addressing, problem.Field, "%s", problem.Text)
+	}
+	return own
 }
 
 // requestedIPs returns the addresses that a draft asks for, and the pod's field to name in an error.
@@ -249,7 +272,7 @@ func (p *planner) clearIPAM(s *draft) {
 	plugin.Conf, plugin.IPAM = conf.Bytes(), ipam.Type
 }
 
-func (p *planner) explainAddresses(s *draft) {
+func (p *planner) explainAddresses(s *draft, conf *ipam.Config) {
 	if !p.in.Explain {
 		return
 	}
@@ -268,7 +291,7 @@ func (p *planner) explainAddresses(s *draft) {
 		d := Decision{Subject: SubjectAddress, Value: r.Requested.String(), Reason: "requested by the pod; " + lease, Object: p.requester(s), Field: s.from}
 		if !r.Requested.IsValid() {
 			d.Value, d.Reason = "one of "+cnierr.Bound(ipam.Set(r.Usable).String(), 256), lease
-			d.Object, d.Field = a.object, a.prefix+a.conf.Fields[i]
+			d.Object, d.Field = a.object, a.prefix+conf.Fields[i]
 		}
 		p.decide(s.from, d)
 	}

@@ -60,6 +60,8 @@ type Input struct {
 	Reserved []string
 	// IPAM selects the networks whose addresses Weft allocates.
 	IPAM IPAMMode
+	// NodeLabels is nil if the node is unknown. The plan then has the ranges and routes of all nodes.
+	NodeLabels map[string]string
 	// Explain records Decisions and continues through all stages after an error. It does not change
 	// the Plan.
 	Explain bool
@@ -150,6 +152,8 @@ type Output struct {
 	NeedNADs    []NADRef
 	NeedFiles   []Need
 	NeedDevices bool
+	// WantsNodeLabels means that the result depends on Input.NodeLabels, which was nil. The plan must not be carried out.
+	WantsNodeLabels bool
 	// Decisions and Warnings are set with Input.Explain, even if planning fails.
 	Decisions []Decision
 	Warnings  []cnierr.Warning

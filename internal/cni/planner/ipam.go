@@ -5,6 +5,7 @@ package planner
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
@@ -27,14 +28,31 @@ type TakeoverGate interface {
 
 // Allocator is implemented by a Source that leases addresses.
 type Allocator interface {
+	// NodeLabels is called only for pods on a network that selects nodes, because it may need the API server.
+	NodeLabels(ctx context.Context) (map[string]string, error)
 	// Allocate returns one result per request, or an error with a CNI code.
 	Allocate(ctx context.Context, req protocol.AllocateRequest) ([]ipam.Result, error)
 	// Decline keeps addresses that other hosts use from being allocated again.
 	Decline(ctx context.Context, req protocol.DeclineRequest) error
 }
 
-// makePlan is plan.Make in the Source's IPAM mode.
+// makePlan is plan.Make in the Source's IPAM mode, and for the Source's node if it allocates addresses.
 func (re *request) makePlan(ctx context.Context) (plan.Output, error) {
+	out, err := re.makeInMode(ctx)
+	a, allocates := re.src.(Allocator)
+	if !out.WantsNodeLabels || !allocates {
+		return out, err
+	}
+	labels, err := a.NodeLabels(ctx)
+	if err != nil {
+		return plan.Output{}, cnierr.New(cnierr.TryLater, re.ref().String(), "", "%w", err)
+	}
+	re.in.NodeLabels = map[string]string{} // not nil, even if the node has none
+	maps.Copy(re.in.NodeLabels, labels)
+	return re.makeInMode(ctx)
+}
+
+func (re *request) makeInMode(ctx context.Context) (plan.Output, error) {
 	if s, ok := re.src.(IPAMSource); ok && re.in.IPAM == plan.IPAMNoAgent {
 		re.in.IPAM = s.IPAM()
 	}

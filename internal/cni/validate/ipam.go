@@ -33,6 +33,7 @@ type ipamConf struct {
 type ipamRoute struct {
 	Dst, GW         string
 	Priority, Table int
+	Use             *ipamRoute // of a weft-ipam route for some nodes
 }
 
 type hostLocalRange struct{ Subnet, RangeStart, RangeEnd, Gateway string }
@@ -102,6 +103,7 @@ func (c *checker) parse(p netconf.Plugin) []ipam.Problem {
 		c.Gateways = append(c.Gateways, r.Gateway)
 		for _, part := range r.Parts {
 			c.addSubnet(conf.Fields[i], part.Subnet)
+			c.partGateways = append(c.partGateways, part.Gateway)
 		}
 		if len(r.Parts) == 0 {
 			c.addSubnet(conf.Fields[i], r.Subnet)
@@ -123,6 +125,10 @@ func (c *checker) routes(p netconf.Plugin, plugin netconf.Settings, conf ipamCon
 	onLink := plugin.Mode == "l3" || plugin.Mode == "l3s" // or an earlier route may lead to a next hop
 	for i, r := range conf.Routes {
 		at := fmt.Sprintf("ipam.routes[%d]", i)
+		if r.Use != nil && p.IPAM == ipam.Type {
+			at += ".use"
+			r = *r.Use
+		}
 		dst := c.cidr(at+".dst", r.Dst)
 		gw := c.addr(at+".gw", r.GW, netip.Prefix{})
 		if onLink = onLink || !gw.IsValid() || gw.IsUnspecified(); !onLink {
@@ -130,8 +136,9 @@ func (c *checker) routes(p netconf.Plugin, plugin netconf.Settings, conf ipamCon
 		}
 		c.addRoute(at, route{dst.Masked(), r.Priority, r.Table})
 		sameFamily := func(gateway netip.Addr) bool { return gateway.BitLen() == dst.Addr().BitLen() }
-		if dst.Bits() == 0 && r.GW == "" && !exempt && !slices.ContainsFunc(c.Gateways, sameFamily) {
-			c.warn(rule.DefaultRouteWithoutGateway, at, "gives the pod a default route without a gateway, which can take traffic from the primary network; set gw, or remove the route")
+		if dst.Bits() == 0 && r.GW == "" && !exempt && !slices.ContainsFunc(slices.Concat(c.Gateways, c.partGateways), sameFamily) {
+			c.warn(rule.DefaultRouteWithoutGateway, at, "gives the pod a default route without a gateway, "+
+				"which can take traffic from the primary network; set gw, or remove the route")
 		}
 	}
 }

@@ -50,7 +50,9 @@ type Addressing struct {
 	Gateways []netip.Addr
 	Routers  []netip.Addr // gateways and next hops, for weft-ipam
 
-	needsIPs bool // a pod gets only the addresses that it requests
+	// partGateways are those that only some pods get, because they depend on the address or the node.
+	partGateways []netip.Addr
+	needsIPs     bool // a pod gets only the addresses that it requests
 	routing
 }
 

@@ -5,6 +5,7 @@ package lease
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"net/netip"
 	"slices"
@@ -86,6 +87,18 @@ func TestLaunchersOfOneVMIShareAddressesWithoutClaim(t *testing.T) {
 	w.leasesAfter(0, 0)
 	if len(w.mem.claims) > 0 {
 		t.Errorf("got the claims %v, want none", w.mem.claims)
+	}
+}
+
+func TestMigrationToAnotherZoneIsReported(t *testing.T) {
+	w := newScene(t)
+	w.add(w.a, w.vmPod("vm/1"), guest(sticky(one), lan))
+	target := w.add(w.b, w.vmPod("vm/1"), guest(sticky(sparse), lan))
+	var err error
+	w.spawn(func() { err = w.b.agent.CheckTarget(t.Context(), target.Pod, target.requests, target.results) })
+	w.run(time.Second)
+	if !errors.Is(err, ErrNotKept) {
+		t.Errorf("got %v, want %v", err, ErrNotKept)
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/weftnet/weft/internal/operator/metrics"
 )
 
-// pools returns the usage of each range in the NADs. It skips invalid NADs, which lint and pod events
+// pools returns the usage of each pool in the NADs. It skips invalid NADs, which lint and pod events
 // report, and whereabouts ranges without leases, which Weft may not be serving.
 func pools(nads []*cache.NAD, leases []*lease.Lease) []metrics.Pool {
 	leased := map[string][]netip.Addr{}
@@ -30,12 +30,13 @@ func pools(nads []*cache.NAD, leases []*lease.Lease) []metrics.Pool {
 	for _, nad := range nads {
 		seen := map[netip.Prefix]int{}
 		for _, c := range configs(nad) {
-			for _, r := range c.Ranges {
+			for _, r := range c.Pools() {
 				p := metrics.Pool{
 					Network: nad.Namespace + "/" + nad.Name, Space: c.Space, Range: r.Subnet.String(),
-					Size: r.Size(), Used: count(leased[c.Space], r),
+					Size: r.Usable.Size(), Used: count(leased[c.Space], r.Usable),
 				}
-				if seen[r.Subnet]++; seen[r.Subnet] > 1 { // labels must be unique
+				seen[r.Subnet]++
+				if seen[r.Subnet] > 1 { // labels must be unique
 					p.Range += fmt.Sprintf(" (%d)", seen[r.Subnet])
 				}
 				if c.Type == ipam.Type || p.Used > 0 {
@@ -55,9 +56,9 @@ func configs(nad *cache.NAD) []*ipam.Config {
 	return all
 }
 
-// count returns how many of the sorted addresses are usable in r.
-func count(sorted []netip.Addr, r ipam.Range) (n uint64) {
-	for _, in := range r.Usable {
+// count returns how many of the sorted addresses are in usable.
+func count(sorted []netip.Addr, usable ipam.Set) (n uint64) {
+	for _, in := range usable {
 		first, _ := slices.BinarySearchFunc(sorted, in.First, netip.Addr.Compare)
 		end, found := slices.BinarySearchFunc(sorted, in.Last, netip.Addr.Compare)
 		if found {

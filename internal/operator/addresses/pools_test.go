@@ -27,6 +27,8 @@ func TestPools(t *testing.T) {
 	got := pools([]*cache.NAD{
 		nad("dual", `"type":"weft-ipam","range":"10.0.0.0/29","exclude":["10.0.0.3/32"],"ipRanges":[{"range":"fd00::/120"}]`),
 		nad("split", `"type":"weft-ipam","ipRanges":[{"range":"10.0.0.1-10.0.0.3/24"},{"range":"10.0.0.8-10.0.0.9/24"}]`),
+		nad("zones", `"type":"weft-ipam","ranges":[[{"nodes":{"z":"a"},"use":{"range":"10.0.0.3-10.0.0.3/24"}},
+			{"nodes":{"z":"b"},"use":{"range":"10.0.1.0/24"}}]]`),
 		nad("taken-over", `"type":"whereabouts","range":"10.0.0.0/29","network_name":"blue"`),
 		nad("not-taken-over", `"type":"whereabouts","range":"10.1.0.0/29"`),
 		nad("invalid", `"type":"weft-ipam","range":"10.0.0.0/33"`),
@@ -37,6 +39,8 @@ func TestPools(t *testing.T) {
 		{Network: "ns/dual", Range: "fd00::/120", Size: 254, Used: 1},
 		{Network: "ns/split", Range: "10.0.0.0/24", Size: 3, Used: 2},
 		{Network: "ns/split", Range: "10.0.0.0/24 (2)", Size: 2},
+		{Network: "ns/zones", Range: "10.0.0.0/24", Size: 1, Used: 1},
+		{Network: "ns/zones", Range: "10.0.1.0/24", Size: 254},
 		{Network: "ns/taken-over", Space: "blue", Range: "10.0.0.0/29", Size: 6, Used: 1},
 	}
 	if diff := cmp.Diff(want, got); diff != "" {

@@ -16,6 +16,7 @@ import (
 // IPAM is the agent's address management.
 type IPAM interface {
 	planner.TakeoverGate
+	NodeLabels(ctx context.Context) (map[string]string, error)
 	AllocateSandbox(ctx context.Context, req protocol.AllocateRequest) ([]ipam.Result, error)
 	Decline(ctx context.Context, r *ipam.Request, conflicts []ipam.Conflict) error
 }
@@ -34,6 +35,14 @@ func (s *Source) TakenOver(ctx context.Context) (bool, error) {
 		return false, nil
 	}
 	return s.opts.IPAM.TakenOver(ctx)
+}
+
+// NodeLabels implements planner.Allocator.
+func (s *Source) NodeLabels(ctx context.Context) (map[string]string, error) {
+	if s.opts.IPAM == nil {
+		return map[string]string{}, nil // no plan has addresses
+	}
+	return s.opts.IPAM.NodeLabels(ctx)
 }
 
 // Allocate implements planner.Allocator.

@@ -60,6 +60,9 @@ func (a *Agent) IPAM() plan.IPAMMode {
 	return plan.IPAMEnabled
 }
 
+// NodeLabels implements planner.Allocator. The node has none.
+func (*Agent) NodeLabels(context.Context) (map[string]string, error) { return map[string]string{}, nil }
+
 // Allocate implements planner.Allocator.
 func (a *Agent) Allocate(ctx context.Context, req protocol.AllocateRequest) ([]ipam.Result, error) {
 	a.mu.Lock()
