@@ -73,14 +73,20 @@ func (p *parser) bounds(e *element, shared limits) Part {
 	return Part{Interval: v, Subnet: subnet}
 }
 
+// splitRange returns the subnet in a value of range, and for the form first-last/length also both ends.
+func splitRange(text string) (cidr, first, last string) {
+	first, cidr, dashed := strings.Cut(text, "-")
+	if !dashed {
+		return text, "", ""
+	}
+	last, _, _ = strings.Cut(cidr, "/")
+	return cidr, first, last
+}
+
 // subnet parses the keys range and subnet. first and last are set for the form first-last/length.
 func (p *parser) subnet(e *element) (subnet netip.Prefix, first, last string) {
-	cidr := e.Range
-	start, rest, dashed := strings.Cut(e.Range, "-")
-	if dashed {
-		cidr, first = rest, start
-		last, _, _ = strings.Cut(rest, "/")
-	}
+	cidr, first, last := splitRange(e.Range)
+	dashed := cidr != e.Range
 	subnet = parsePrefix(cidr).Masked()
 	named := parsePrefix(e.Subnet)
 	if e.Range == "" {
