@@ -86,7 +86,7 @@ func (r *ipamRig) followIn(guide, heading string) map[string]string {
 func (r *ipamRig) command(line string) (out string) {
 	r.t.Helper()
 	var err error
-	switch args := strings.Fields(line); args[0] {
+	switch args := strings.Fields(strings.ReplaceAll(line, "'", "")); args[0] {
 	case "helm":
 		out, err = r.cp.Helm(r.t.Context(), args[1:]...)
 	case "kubectl":

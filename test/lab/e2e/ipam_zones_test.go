@@ -63,6 +63,18 @@ func TestIPAMZones(t *testing.T) {
 	r.setZone(1, "b")
 	r.kubectl("delete", "daemonset/zoned", "--cascade=foreground")
 	r.awaitHolders(addressB, noLease)
+	r.knownAddresses()
+}
+
+// knownAddresses follows the guide's section on claims that are made beforehand.
+func (r *zoneRig) knownAddresses() {
+	r.nad("data", `{"cniVersion":"1.0.0","type":"macvlan","master":"data","ipam":{"type":"weft-ipam","sticky":true,"range":"192.168.50.0/24"}}`)
+	r.follow("A known address for each ordinal")
+	r.awaitHolders([]string{"192.168.50.100"}, noHolder)
+	r.follow("StatefulSets")
+	r.wantIPs(r.get("db-0"), []string{"192.168.50.100"})
+	r.kubectl("delete", "statefulset/db", "--cascade=foreground")
+	r.awaitHolders([]string{"192.168.50.100"}, noLease)
 }
 
 type zoneRig struct{ *ipamRig }
