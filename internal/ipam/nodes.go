@@ -165,7 +165,8 @@ func noMatch(set []member, labels map[string]string) *Problem {
 		want = append(want[:shown], fmt.Sprintf("%d more", len(want)-shown))
 	}
 	field, _, _ := strings.Cut(set[0].field, "][")
-	return &Problem{field + "]", fmt.Sprintf("has no range for this node, which has %s; the ranges are for %s; label the node, add a range, or give the pod a nodeSelector",
+	return &Problem{field + "]", fmt.Sprintf("has no range for this node, which has %s; the ranges are for %s; "+
+		"label the node, add a range, or give the pod a nodeSelector",
 		strings.Join(have[:min(len(have), shown)], ", "), strings.Join(want, ", "))}
 }
 

@@ -44,7 +44,8 @@ func TestNodeGetsItsOwnRangesAndRoutes(t *testing.T) {
 		{"zone=a", "10.2.0.200/24", `10.2.0.200 belongs to the nodes with "zone=b"`},
 		{"zone=b", "10.1.0.2", `10.1.0.2 belongs to the nodes with "zone=a"`}, // a next hop
 		{"zone=b", "10.2.0.100/24", `10.2.0.100 belongs to the nodes with "rack=7,zone=b"`},
-		{"zone=c", "", `ipam.ranges[0]: has no range for this node, which has "zone=c", no label "rack"; the ranges are for "zone=a", "zone=b", "rack=7,zone=b"`},
+		{"zone=c", "", `ipam.ranges[0]: has no range for this node, which has "zone=c", no label "rack"; ` +
+			`the ranges are for "zone=a", "zone=b", "rack=7,zone=b"`},
 		{"", "", `ipam.ranges[0]: has no range for this node, which has no label "rack", no label "zone"`},
 	} {
 		var r Request

@@ -23,7 +23,8 @@ func Reason(ctx context.Context, c Cluster, l *Lease) (string, error) {
 		case err != nil:
 			return "", err
 		case ok && Unneeded(l):
-			return fmt.Sprintf("IPAMClaim %s does not need it; weft-operator releases it after ipam.stickyReleaseDelay, or when another pod needs it", l.Spec.Claim), nil
+			return fmt.Sprintf("IPAMClaim %s does not need it; "+
+				"weft-operator releases it after ipam.stickyReleaseDelay, or when another pod needs it", l.Spec.Claim), nil
 		case ok:
 			return fmt.Sprintf("kept by IPAMClaim %s until the claim is deleted", l.Spec.Claim), nil
 		}

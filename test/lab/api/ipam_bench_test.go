@@ -70,7 +70,7 @@ func (r *ipamRig) operatorHeap() float64 {
 // time for their return, without what it uses for its own start and when idle, and the operator's memory per
 // lease. The nodes share connections, so TLS handshakes are not included.
 func BenchmarkIPAMReconnect(b *testing.B) {
-	const window = 40 * time.Second // longer than the longest pause of a watch
+	const step, least = 10 * time.Second, 4 // steps, which outlast the longest pause of a watch
 	r, cp, n := newIPAMRig(b), lab.Cluster(b), *allocators
 	serverCPU(b) // fail early
 	empty := r.operatorHeap()
@@ -79,11 +79,11 @@ func BenchmarkIPAMReconnect(b *testing.B) {
 	perLease := (r.operatorHeap() - empty) / float64(n**leasesPerNode)
 
 	var shut atomic.Bool
-	everyNode(n, func(i int) {
+	for i := range n {
 		conn := r.agentConfig(nodeName(i))
 		conn.Wrap(func(next http.RoundTripper) http.RoundTripper { return gate{next, &shut} })
 		r.runAllocator(nodeName(i), conn, uses[i])
-	})
+	}
 	spent := func(d time.Duration) float64 {
 		before := serverCPU(b)
 		pause(b, d)
@@ -97,11 +97,16 @@ func BenchmarkIPAMReconnect(b *testing.B) {
 		r.must(cp.Ready(b.Context()))
 		inTime(b, "the server's cache", func() error { return r.count(nodeName(0), *leasesPerNode) })
 		pause(b, 5*time.Second)
-		idle := 4 * spent(window/4)
+		idle := spent(step)
 		r.requests.Store(0)
 		shut.Store(false)
-		b.ReportMetric(spent(window)-idle, "server-cpu-s")
-		b.ReportMetric(idle, "idle-cpu-s")
+		var total float64
+		for i, busy := 0, true; i < least || busy; i++ {
+			before := r.requests.Load()
+			total += spent(step) - idle
+			busy = r.requests.Load() > before
+		}
+		b.ReportMetric(total, "server-cpu-s")
 		b.ReportMetric(float64(r.requests.Load())/float64(n), "requests/node")
 	}
 	b.ReportMetric(perLease, "operator-KiB/lease")
