@@ -100,11 +100,13 @@ func (c Config) validate() error {
 	if c.PollInterval < minPollInterval {
 		invalid("look", "%s is too short; the minimum is %s", c.PollInterval, minPollInterval)
 	}
-	if c.DeletedNodeDelay < 0 {
-		invalid("deleted-node-delay", "%s is negative", c.DeletedNodeDelay)
-	}
-	if c.StickyReleaseDelay < 0 {
-		invalid("sticky-release-delay", "%s is negative", c.StickyReleaseDelay)
-	}
+	checkDelay("deleted-node-delay", c.DeletedNodeDelay, invalid)
+	checkDelay("sticky-release-delay", c.StickyReleaseDelay, invalid)
 	return errors.Join(errs...)
+}
+
+func checkDelay(flag string, d time.Duration, invalid func(flag, format string, args ...any)) {
+	if d < 0 {
+		invalid(flag, "%s is negative", d)
+	}
 }

@@ -119,9 +119,13 @@ func (c *checker) parse(p netconf.Plugin) []ipam.Problem {
 	return nil
 }
 
+// needsNoGateway reports whether a gateway comes from elsewhere, or the link has no next hop.
+func needsNoGateway(p netconf.Plugin, plugin netconf.Settings, conf ipamConf) bool {
+	return p.IPAM == hostLocal || conf.Path != "" || plugin.IsGateway || plugin.IsDefaultGateway || strings.HasPrefix(plugin.Mode, "l3")
+}
+
 func (c *checker) routes(p netconf.Plugin, plugin netconf.Settings, conf ipamConf) {
-	// Here a gateway comes from elsewhere, or the link has no next hop.
-	exempt := p.IPAM == hostLocal || conf.Path != "" || plugin.IsGateway || plugin.IsDefaultGateway || strings.HasPrefix(plugin.Mode, "l3")
+	exempt := needsNoGateway(p, plugin, conf)
 	onLink := plugin.Mode == "l3" || plugin.Mode == "l3s" // or an earlier route may lead to a next hop
 	for i, r := range conf.Routes {
 		at := fmt.Sprintf("ipam.routes[%d]", i)
