@@ -63,7 +63,9 @@ func (w *world) checkProtected(addr netip.Addr) {
 // checkClaim checks that a new interface has not taken the address of another claim.
 func (w *world) checkClaim(s *sandbox, r *ipam.Request, addr netip.Addr) {
 	for _, l := range w.held(s, addr) {
-		if ref, ok := w.delivered[l.Name]; ok && w.claimExists(ref) && r.Claim == "" && !r.Sticky {
+		ref, ok := w.delivered[l.Name]
+		own := r.VM && ref.Name == stickyName("vm", r.Interface) // all VMIs have that name, and may use the claim without sticky
+		if ok && w.claimExists(ref) && r.Claim == "" && !r.Sticky && !own {
 			w.violate(errUnstable, "pod %s has %s of claim %s", s.Pod, addr, ref)
 		}
 		if l.Spec.Claim == nil {
