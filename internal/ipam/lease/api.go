@@ -152,6 +152,15 @@ func (a *API) List(ctx context.Context, node string) ([]*Lease, error) {
 	return leases, translate(rest.Request{Resource: q.Resource}, err)
 }
 
+// Unneeded implements Store. It reads the API server's cache, because every node whose pods wait for a full
+// range repeats it, and a consistent read can make the server load all leases from etcd.
+func (a *API) Unneeded(ctx context.Context) ([]*Lease, error) {
+	var list struct{ Items []*Lease }
+	query := url.Values{"labelSelector": {NodeLabel(unneededHost)}, "resourceVersion": {"0"}}
+	err := a.do(ctx, rest.Request{Method: http.MethodGet, Resource: Resource(), Query: query}, &list)
+	return list.Items, err
+}
+
 // Block implements Store with one request.
 func (a *API) Block(ctx context.Context, space string, addr netip.Addr) ([]netip.Addr, string, error) {
 	var list struct {

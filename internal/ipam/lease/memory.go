@@ -109,6 +109,9 @@ func (m *Memory) List(_ context.Context, node string) ([]*Lease, error) {
 	return leases, nil
 }
 
+// Unneeded implements Store.
+func (m *Memory) Unneeded(ctx context.Context) ([]*Lease, error) { return m.List(ctx, unneededHost) }
+
 // Block implements Store.
 func (m *Memory) Block(_ context.Context, space string, addr netip.Addr) ([]netip.Addr, string, error) {
 	m.mu.Lock()

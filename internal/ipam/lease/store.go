@@ -35,6 +35,8 @@ type Store interface {
 	Delete(ctx context.Context, l *Lease) error
 	// List returns the leases that a node holds, or all leases for "".
 	List(ctx context.Context, node string) ([]*Lease, error)
+	// Unneeded returns the leases that their claims do not need. Unlike other reads, it may be stale.
+	Unneeded(ctx context.Context) ([]*Lease, error)
 	// Block returns the leased addresses in the block that contains addr, and the store's version.
 	Block(ctx context.Context, space string, addr netip.Addr) (leased []netip.Addr, version string, err error)
 	// Freed takes addresses that all had a lease at version since, and returns those that have none, in

@@ -75,7 +75,7 @@ func (k *claimKeeper) unblock(ctx context.Context, s *assignment, cause error) e
 	if kept {
 		candidates = []*Lease{rival.lease}
 	} else if !full.remembered { // so these lists back off as the searches do
-		candidates, _ = k.store.List(ctx, unneededHost) // after an error, the range is full until the next search
+		candidates, _ = k.store.Unneeded(ctx) // after an error, the range is full until the next search
 	}
 	l := k.askFor(ctx, s, candidates)
 	if l == nil {

@@ -17,6 +17,8 @@ import (
 
 // stoppedReplica leaves the only address of stickyPool with the claim of a pod that has ended.
 func (r *ipamRig) stoppedReplica() {
+	// A sticky NAD of an earlier test has the same CNI name, so the claim would count as needed.
+	r.kubectl("delete", "network-attachment-definitions", "--all-namespaces", "--field-selector=metadata.name=data")
 	r.applyNetwork(stickyPool)
 	a, pod := r.allocator("a"), r.pod("owner-0", "StatefulSet", "set")
 	r.gets("10.0.0.5/24", a, pod, r.request(stickyPool, ""))

@@ -77,6 +77,6 @@ func TestIPAMStickyVMRestartsAndMovesToAnotherSubnet(t *testing.T) {
 	req = r.request(renumbered, "")
 	req.VM = true
 	r.gets("10.1.0.5/24", a, r.startVMI()("third", "a"), req)
-	operate(t, "--enable-ipam", "--look=200ms", "--lease=30s").ready()
+	operate(t, "--enable-ipam", "--look=200ms", "--lease=30s", "--sticky-release-delay=1s").ready()
 	eventually.NoError(t, "the old address to be released", func() error { return r.count("", 1) })
 }
