@@ -204,7 +204,7 @@ e2e-api: ## run the tests that need a real API server
 	cd $(LAB) && $(TEST) $(E2E) ./api/...
 
 # Scenarios that only e2e-full runs.
-LONG := TestTutorial|TestGuides|TestExamples|TestDeviceExamples|TestChaos|TestDiagnosis|TestCilium|TestKubeVirt|TestUnlikeNodes|TestServices|TestPolicy|TestPrimaryNetwork|TestClaimAddresses|TestIPAM|TestIPAMEdits|TestLostLeasedInterface|TestLostBondAndVLAN|TestLaptop|TestUpgrade|TestOrphan|TestTwoMachines|TestWorkloadClaims|TestSharedRDMA|TestMigrationThinMultus|TestMigrationThinDaemonSet|TestMigrationThickMultus|TestAppArmor|TestHelmRemoval|TestWhereaboutsTakeover|TestObservedAddresses
+LONG := TestTutorial|TestGuides|TestExamples|TestDeviceExamples|TestChaos|TestDiagnosis|TestCilium|TestKubeVirt|TestUnlikeNodes|TestServices|TestPolicy|TestPrimaryNetwork|TestClaimAddresses|TestIPAM|TestIPAMEdits|TestIPAMZones|TestLostLeasedInterface|TestLostBondAndVLAN|TestLaptop|TestUpgrade|TestOrphan|TestTwoMachines|TestWorkloadClaims|TestSharedRDMA|TestMigrationThinMultus|TestMigrationThinDaemonSet|TestMigrationThickMultus|TestAppArmor|TestHelmRemoval|TestWhereaboutsTakeover|TestObservedAddresses
 
 .PHONY: e2e
 e2e: e2e-node e2e-machine ## run the scenarios with real pods on real nodes (NODES=1)
@@ -236,7 +236,7 @@ e2e-full-machines:
 	cd $(LAB) && WEFT_E2E_FULL=1 $(TEST) $(E2E) $(call select,$(EMULATED),) ./e2e/...
 
 e2e-full-two-nodes:
-	cd $(LAB) && NODES=2 $(TEST) $(E2E) -run '^Test(PodsOfAllNodes|Diagnosis|IPAM|IPAMEdits|LostLeasedInterface|Policy|UnlikeNodes|Tutorial|Guides|Examples|DeviceExamples)$$' ./e2e/...
+	cd $(LAB) && NODES=2 $(TEST) $(E2E) -run '^Test(PodsOfAllNodes|Diagnosis|IPAM|IPAMEdits|IPAMZones|LostLeasedInterface|Policy|UnlikeNodes|Tutorial|Guides|Examples|DeviceExamples)$$' ./e2e/...
 
 e2e-full-containerd:
 	cd $(LAB) && CONTAINERD_VERSION=1.7 $(TEST) $(E2E) -run '^Test(ContainerdVersion|Connectivity|Status|Addresses|HotPlug|NetworkDriver)$$' ./e2e/...

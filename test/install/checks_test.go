@@ -74,7 +74,7 @@ func TestNotesReportAnotherImage(t *testing.T) {
 
 func TestNotesNameIgnoredValues(t *testing.T) {
 	settings := set{
-		"ipam.order": "lowest", "ipam.probe": true, "ipam.deletedNodeDelay": "1m", "vmi.observedAddresses": true,
+		"ipam.order": "lowest", "ipam.probe": true, "ipam.deletedNodeDelay": "1m", "ipam.stickyReleaseDelay": "1m", "vmi.observedAddresses": true,
 		"startupTaint.key": "example.com/weft", "networkDriver.driverName": "net.example.com", "agent.apiServer.port": 6443,
 		"placement.failurePolicy": "Fail",
 	}

@@ -49,6 +49,9 @@ ipam:
   # How long a Node must be deleted before its addresses are released. Shorten it only if a deleted
   # Node's machine is always off, as with a cloud provider's node controller.
   deletedNodeDelay: 10m
+  # How long a sticky address must be unneeded before it is released. An edit of a network that is
+  # reverted within this time loses no address.
+  stickyReleaseDelay: 1h
 
 # Enforces MultiNetworkPolicies; see docs/guides/policy.md. Adds NET_ADMIN and SYS_ADMIN.
 policy:

@@ -14,10 +14,16 @@ import (
 )
 
 // Leases allocates the addresses of claims.
-type Leases = claim.Leases
+type Leases interface {
+	claim.Leases
+	NodeLabels(ctx context.Context) (map[string]string, error)
+}
 
 // UseIPAM enables the claim parameter ipamNetwork. Call it before Run.
-func (d *Driver) UseIPAM(leases Leases) { d.ipam.Leases = leases }
+func (d *Driver) UseIPAM(leases Leases) {
+	d.ipam.Leases = leases
+	d.ipam.NodeLabels = leases.NodeLabels
+}
 
 // networkConfig reads a NAD from the API server, because the kubelet can call before the cache has synced.
 func (d *Driver) networkConfig(ctx context.Context, namespace, name string) (string, tenant.Rules, error) {

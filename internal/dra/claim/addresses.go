@@ -35,6 +35,8 @@ type IPAM struct {
 	Isolation ipamnet.Isolation
 	// Network returns a NetworkAttachmentDefinition's spec.config and tenant rules.
 	Network func(ctx context.Context, namespace, name string) (string, tenant.Rules, error)
+	// NodeLabels is called only for a network whose ranges or routes depend on them.
+	NodeLabels func(ctx context.Context) (map[string]string, error)
 }
 
 var errIPAMDisabled = errors.New("IPAM is disabled on this node; set ipam.enabled")
@@ -101,7 +103,8 @@ func (c *Claims) addressRequest(ctx context.Context, claimNamespace string, d re
 	if err := rules.Admit(claimNamespace); err != nil {
 		return ipam.Request{}, fmt.Errorf("cannot use network %s/%s: %w", namespace, name, err)
 	}
-	request, err := ipamnet.Request(namespace+"/"+name, config, d.Config)
+	labels := func() (map[string]string, error) { return c.cfg.IPAM.NodeLabels(ctx) }
+	request, err := ipamnet.RequestOn(labels, namespace+"/"+name, config, d.Config)
 	if err == nil && request.Sticky && d.Config.PodIfName == "" {
 		err = ipamnet.ErrSticky
 	}

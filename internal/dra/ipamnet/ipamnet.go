@@ -41,10 +41,35 @@ func (i Isolation) Resolve(own, ref string) (namespace, name string, err error) 
 	return namespace, name, err
 }
 
-// Request returns the request, without interface and tokens, for a device with the given parameters.
-// network is the NAD's namespace/name and config its spec.config.
+// Request is RequestOn for checks that know no node. Its result must not be allocated.
 func Request(network, config string, device v2alpha1.DeviceConfig) (ipam.Request, error) {
-	r, err := parse([]byte(config), nextHops(device))
+	return request(network, config, device, func(c *ipam.Config) (*ipam.Config, error) {
+		return c.ForAnyNode(), nil
+	})
+}
+
+// RequestOn returns the request, without interface and tokens, for a device with the given parameters.
+// network is the NAD's namespace/name and config its spec.config. nodeLabels is called only if the NAD needs them.
+func RequestOn(nodeLabels func() (map[string]string, error), network, config string, device v2alpha1.DeviceConfig) (ipam.Request, error) {
+	return request(network, config, device, func(c *ipam.Config) (*ipam.Config, error) {
+		labels, err := nodeLabels()
+		if err != nil {
+			return nil, err
+		}
+		if c, err = c.ForNode(labels); err == nil && ambiguousRoute(c) {
+			err = errAmbiguousRoute
+		}
+		return c, err
+	})
+}
+
+// locator resolves a configuration whose ranges or routes depend on the node.
+type locator func(*ipam.Config) (*ipam.Config, error)
+
+var errAmbiguousRoute = errors.New("ipam.ranges has a list with several gateways, so for claims each of ipam.routes needs a gw")
+
+func request(network, config string, device v2alpha1.DeviceConfig, locate locator) (ipam.Request, error) {
+	r, err := parse([]byte(config), nextHops(device), locate)
 	if err == nil {
 		err = checkIPv6(r, device)
 	}
@@ -63,7 +88,7 @@ func Request(network, config string, device v2alpha1.DeviceConfig) (ipam.Request
 
 // parse rejects configurations that can depend on a flat file, which only the CNI plugin can read.
 // Ignoring its network_name would lease an address twice.
-func parse(config []byte, routers []ipam.Router) (ipam.Request, error) {
+func parse(config []byte, routers []ipam.Router, locate locator) (ipam.Request, error) {
 	all, err := ipam.ParseNetwork(config, nil)
 	switch {
 	case err != nil:
@@ -73,8 +98,14 @@ func parse(config []byte, routers []ipam.Router) (ipam.Request, error) {
 		err = errors.New("ipam.configuration_path is not supported for claims; move the file's keys into spec.config")
 	case len(all[0].Ranges) == 0:
 		err = errors.New("ipam.range is missing; for a fixed address, use the claim parameter ipv4Addr or ipv6Addr")
+	case len(all[0].Selectors()) > 0:
+		own, err := locate(all[0])
+		if err != nil {
+			return ipam.Request{}, err
+		}
+		return own.Request(nil, nil, routers...)
 	case ambiguousRoute(all[0]):
-		err = errors.New("ipam.ranges has a list with several gateways, so for claims each of ipam.routes needs a gw")
+		err = errAmbiguousRoute
 	default:
 		return all[0].Request(nil, nil, routers...)
 	}

@@ -13,6 +13,7 @@
   (list "ipam.order" (eq (toString $ipam.order) "lowest") "ipam.enabled" $ipam.enabled)
   (list "ipam.probe" $ipam.probe "ipam.enabled" $ipam.enabled)
   (list "ipam.deletedNodeDelay" $delay "ipam.enabled and the operator" (and $ipam.enabled (include "weft.operator" .)))
+  (list "ipam.stickyReleaseDelay" (ne ($ipam.stickyReleaseDelay | default "1h") "1h") "ipam.enabled and the operator" (and $ipam.enabled (include "weft.operator" .)))
   (list "vmi.observedAddresses" $v.vmi.observedAddresses "vmi.mode" (ne $v.vmi.mode "disabled"))
   (list "startupTaint.key" (not (has ($taint.key | default "") (list "" "startup-taint.cluster-autoscaler.kubernetes.io/weft"))) "startupTaint.enabled" $taint.enabled)
   (list "placement.failurePolicy" (eq (toString ($v.placement).failurePolicy) "Fail") "placement.enabled" ($v.placement).enabled)

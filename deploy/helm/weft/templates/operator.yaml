@@ -35,6 +35,10 @@
       {{- if ne $delay "10m" }}
         {{- $_ := set $container "command" (append $container.command (print "--deleted-node-delay=" $delay)) }}
       {{- end }}
+      {{- $sticky := $.Values.ipam.stickyReleaseDelay | default "1h" }}
+      {{- if ne $sticky "1h" }}
+        {{- $_ := set $container "command" (append $container.command (print "--sticky-release-delay=" $sticky)) }}
+      {{- end }}
     {{- end }}
     {{- range $feature := list "services" "placement" }}
       {{- if (index $.Values $feature).enabled }}

@@ -22,6 +22,10 @@ rules:
   - apiGroups: [kubevirt.io]
     resources: [virtualmachineinstances]
     verbs: [get]
+  # Read only for pods on a network whose ranges or routes depend on node labels.
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [get]
   # These two say whether whereabouts can still allocate. Read only with ipam.takeOverWhereabouts.
   - apiGroups: [admissionregistration.k8s.io]
     resources: [validatingadmissionpolicybindings]
