@@ -21,6 +21,7 @@ const (
 
 	UncheckedInput             ID = "unchecked-input"
 	IneffectivePolicy          ID = "ineffective-policy"
+	ImplicitPolicyTypes        ID = "implicit-policy-types"
 	DuplicateObject            ID = "duplicate-object"
 	UnknownKey                 ID = "unknown-key"
 	MisplacedKey               ID = "misplaced-key"
@@ -128,6 +129,11 @@ func All() []Rule { //nolint:funlen // a table
 		{
 			IneffectivePolicy, Warning, "A MultiNetworkPolicy names no network or an unknown one, or has rules for a direction that `policyTypes` omits.",
 			"correct the annotation k8s.v1.cni.cncf.io/policy-for, or policyTypes",
+		},
+		{
+			ImplicitPolicyTypes, Warning,
+			"A MultiNetworkPolicy has neither `policyTypes` nor ingress rules. Weft denies its pods' ingress; multi-networkpolicy-iptables does not.",
+			"list the directions to isolate in policyTypes",
 		},
 		{
 			UnknownKey, Warning, "A field, annotation or plugin key is unknown or seems misspelt, and has no effect.",
@@ -250,7 +256,8 @@ func All() []Rule { //nolint:funlen // a table
 			"create the Service again with clusterIP: None",
 		},
 		{
-			LeftoverEndpoints, Warning, "A Service had `spec.selector` before, and an EndpointSlice in the input still has the pods' primary addresses.",
+			LeftoverEndpoints, Warning,
+			"A Service has an EndpointSlice of another manager, such as one with the primary addresses that an earlier `spec.selector` selected.",
 			"delete the Service and create it again",
 		},
 		{
