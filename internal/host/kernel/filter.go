@@ -5,6 +5,7 @@ package kernel
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -48,6 +49,17 @@ func (n *Netns) SetFilters(links []filter.Link) (generation uint32, err error) {
 		return 0, fmt.Errorf("write nftables table %s: %v; a VM needs the kernel modules nf_conntrack_bridge, nft_meta_bridge and nft_ct", filterTable, err) //nolint:errorlint // ENOENT must not read as a missing namespace
 	}
 	return 0, fmt.Errorf("write nftables table %s: %v; the kernel needs the modules nf_tables and nft_ct", filterTable, err) //nolint:errorlint // as above
+}
+
+// RemoveFilters removes the namespace's filters. Unlike SetFilters, it leaves the table of
+// multi-networkpolicy-nftables, which may be taking over.
+func (n *Netns) RemoveFilters() error {
+	for _, family := range []uint8{unix.NFPROTO_INET, unix.NFPROTO_BRIDGE} {
+		if err := n.nftCommit(nftMessage(unix.NFT_MSG_DELTABLE, family, filterTable)); err != nil && !errors.Is(err, unix.ENOENT) {
+			return fmt.Errorf("remove nftables table %s: %w", filterTable, err)
+		}
+	}
+	return nil
 }
 
 // filterBatch encodes the requests that turn the existing tables into those for the links of each family.

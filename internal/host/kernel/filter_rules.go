@@ -15,9 +15,10 @@ import (
 	"github.com/weftnet/weft/internal/host/filter"
 )
 
-// midwayLabel marks a TCP connection whose first packet the namespace has not seen, because it is older
-// than the pod's first policy or the VM's migration. Either end may have opened it.
-const midwayLabel = 127
+// eitherLabel marks a connection that either end may have opened. For TCP, the namespace has not seen its
+// first packet, because it is older than the pod's first policy or the VM's migration. Between fixed UDP
+// ports, a new flow of one end looks like the replies to an earlier flow of the other.
+const eitherLabel = 127
 
 // hooks has the base chains for arriving and leaving packets. They see packets as on the link: after
 // connection tracking and before NAT on the way in, and after NAT on the way out.
@@ -82,11 +83,11 @@ func sideName(link string, d filter.Direction) string { return link + "-" + d.St
 //
 //	ARP, RARP, IGMP, neighbour discovery, MLD, DHCP   accept
 //	ct state related                                  accept
-//	TCP SYN without ACK                               goto LINK-ingress-request
+//	TCP SYN without ACK                               jump LINK-ingress-request; count, drop
 //	TCP, ct state new                                 ct label set 127
-//	ct label 127                                      jump LINK-egress-reply; goto LINK-ingress-request
-//	ct direction reply                                jump LINK-egress-reply; count, drop
-//	                                                  goto LINK-ingress-request
+//	ct label 127                                      jump LINK-egress-reply; jump LINK-ingress-request
+//	ct direction reply                                goto LINK-in-answer
+//	                                                  jump LINK-ingress-request; count, drop
 //
 // Established connections get no shortcut, so they end when their permission does.
 func (w *filterWriter) classify(link string, d filter.Direction) {
@@ -95,8 +96,7 @@ func (w *filterWriter) classify(link string, d filter.Direction) {
 		flagSYN, flagACK       = 0x02, 0x10
 		directionReply         = 1
 	)
-	chain, opposite := link+"-"+hooks[d].chain, sideName(link, 1-d)
-	request, reply := verdictFor(unix.NFT_GOTO, sideName(link, d)+"-request"), verdictFor(unix.NFT_JUMP, opposite+"-reply")
+	chain := link + "-" + hooks[d].chain
 	state := func(bit uint32) []byte {
 		return hasBits(loadConntrack(unix.NFT_CT_STATE), binary.NativeEndian.AppendUint32(nil, bit))
 	}
@@ -107,15 +107,43 @@ func (w *filterWriter) classify(link string, d filter.Direction) {
 	for _, match := range append(w.essentials(d), state(stateRelated)) {
 		w.rule(chain, match, accept())
 	}
-	tcp, midway := isProtocol(unix.IPPROTO_TCP), hasBits(loadConntrack(unix.NFT_CT_LABELS), labelBits(midwayLabel))
-	isReply := equals(loadConntrack(unix.NFT_CT_DIRECTION), directionReply)
-	w.rule(chain, tcp, loadTransport(13, 1), equals(mask([]byte{flagSYN | flagACK}), flagSYN), request)
-	w.rule(chain, tcp, state(stateNew), setLabel(midwayLabel))
-	w.rule(chain, midway, reply)
-	w.rule(chain, midway, request)
-	w.rule(chain, isReply, reply)
-	w.rule(chain, isReply, countAndDrop(opposite))
-	w.rule(chain, request)
+	tcp := isProtocol(unix.IPPROTO_TCP)
+	syn := slices.Concat(tcp, loadTransport(13, 1), equals(mask([]byte{flagSYN | flagACK}), flagSYN))
+	either := hasBits(loadConntrack(unix.NFT_CT_LABELS), labelBits(eitherLabel))
+	w.answer(chain+"-answer", link, d)
+	w.rule(chain, syn, asRequest(link, d))
+	w.rule(chain, syn, countAndDrop(sideName(link, d)))
+	w.rule(chain, tcp, state(stateNew), setLabel(eitherLabel))
+	w.rule(chain, either, asReply(link, d))
+	w.rule(chain, either, asRequest(link, d))
+	w.rule(chain, either, tcp, countAndDrop(sideName(link, d))) // its direction in connection tracking means nothing
+	w.rule(chain, equals(loadConntrack(unix.NFT_CT_DIRECTION), directionReply), verdictFor(unix.NFT_GOTO, chain+"-answer"))
+	w.rule(chain, asRequest(link, d))
+	w.rule(chain, countAndDrop(sideName(link, d)))
+}
+
+// answer adds the chain for packets that connection tracking takes for replies. Only in TCP and ICMP does
+// the packet itself confirm that. Any other one that is not allowed as a reply is tried as a request.
+func (w *filterWriter) answer(chain, link string, d filter.Direction) {
+	drop := countAndDrop(sideName(link, 1-d))
+	w.chain(chain)
+	w.rule(chain, asReply(link, d))
+	for _, protocol := range []uint8{unix.IPPROTO_TCP, unix.IPPROTO_ICMP, unix.IPPROTO_ICMPV6} {
+		w.rule(chain, isProtocol(protocol), drop)
+	}
+	w.rule(chain, setLabel(eitherLabel))
+	w.rule(chain, asRequest(link, d))
+	w.rule(chain, drop)
+}
+
+// asRequest accepts a packet that travels in direction d if that side allows its connection.
+func asRequest(link string, d filter.Direction) []byte {
+	return verdictFor(unix.NFT_JUMP, sideName(link, d)+"-request")
+}
+
+// asReply accepts a packet that travels in direction d if the other side allows the connection that it answers.
+func asReply(link string, d filter.Direction) []byte {
+	return verdictFor(unix.NFT_JUMP, sideName(link, 1-d)+"-reply")
 }
 
 // essentials returns matches for the packets without which a link has no neighbours, groups or address.
@@ -133,8 +161,8 @@ func (w *filterWriter) essentials(d filter.Direction) [][]byte {
 	return all
 }
 
-// side adds a counter, the chain NAME-request, which accepts or drops, and the chain NAME-reply, which
-// accepts the same with addresses and ports swapped, or returns.
+// side adds a counter, the chain NAME-request, which accepts or returns, and the chain NAME-reply, which
+// does the same with addresses and ports swapped.
 func (w *filterWriter) side(name string, d filter.Direction, s filter.Side) {
 	const sourcePort, destinationPort = 0, 2
 	request, reply := name+"-request", name+"-reply"
@@ -146,7 +174,6 @@ func (w *filterWriter) side(name string, d filter.Direction, s filter.Side) {
 		w.allow(request, peers[d], a.Ports, destinationPort)
 		w.allow(reply, peers[1-d], a.Ports, sourcePort)
 	}
-	w.rule(request, countAndDrop(name))
 }
 
 func (w *filterWriter) allow(chain string, peers [][]byte, ports []filter.Ports, portOffset uint32) {

@@ -237,6 +237,30 @@ func TestConnectionsLastAsLongAsTheirPermission(t *testing.T) {
 	f.passes("a connection that is still allowed", outward[0], outward[1])
 }
 
+// GTP-U, SIP and NTP use one port at both ends, so a flow of one end has the tuple of the other's replies.
+func TestAllowedFlowBetweenFixedPortsSurvivesAPolicyChange(t *testing.T) {
+	for _, d := range filter.Directions() {
+		t.Run(d.String()+" remains", func(t *testing.T) {
+			f := newFiltered(t)
+			rule := allow(unix.IPPROTO_UDP, 2152, 2152, "10.0.0.1")
+			f.set(rule, rule)
+			ends := f.udp("10.0.0.1:2152", "10.0.0.2:2152")
+			allowed, withdrawn := ends[d], ends[1-d]
+			f.passes("the first datagram", withdrawn, allowed)
+			f.passes("its reply", allowed, withdrawn)
+			var rules [2][]filter.Allow
+			rules[d] = rule
+			f.set(rules[filter.Ingress], rules[filter.Egress])
+			f.blocked("the flow that has lost its permission", 1-d, withdrawn, allowed)
+			f.passes("the flow that is still allowed", allowed, withdrawn)
+			f.passes("its reply", withdrawn, allowed)
+			f.set(nil, nil)
+			f.blocked("the first end without any permission", 1-d, withdrawn, allowed)
+			f.blocked("the second end without any permission", 1-d, allowed, withdrawn)
+		})
+	}
+}
+
 func TestNoPacketSlipsThroughUpdates(t *testing.T) {
 	f := newFiltered(t)
 	version := func(n uint16) {
@@ -303,6 +327,15 @@ func TestFilterRemovesOnlyPolicyTables(t *testing.T) {
 	f.must(kernel.AddTable(f.pod, "another"))
 	if changed, err := f.pod.FilterGeneration(); errors.Join(errSame, err) != nil || same != written || changed == written {
 		t.Errorf("the generations are %d, %d and %d, want only the new table to change it: %v", written, same, changed, errors.Join(errSame, err))
+	}
+}
+
+func TestRemovalLeavesTheTableOfAnotherEnforcer(t *testing.T) {
+	f := newFiltered(t)
+	f.set(nil, nil)
+	f.must(errors.Join(kernel.AddTable(f.pod, "multi_networkpolicy"), f.pod.RemoveFilters(), f.pod.RemoveFilters()))
+	if tables, err := kernel.Tables(f.pod); !slices.Equal(tables, []string{"multi_networkpolicy"}) {
+		t.Errorf("got %q and %v, want only the other enforcer's table", tables, err)
 	}
 }
 
