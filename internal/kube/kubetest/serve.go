@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -27,7 +26,7 @@ func route(r *http.Request) (Request, bool) {
 	default:
 		return Request{}, false
 	}
-	var req Request
+	req := Request{Labels: r.URL.Query().Get("labelSelector")}
 	if segments[0] == "namespaces" && len(segments) > 2 {
 		req.Namespace, segments = segments[1], segments[2:]
 	}
@@ -129,6 +128,8 @@ func (s *Server) handle(req Request, r *http.Request) (int, any) {
 		return s.update(req, o)
 	case req.Verb == "patch" && r.Header.Get("Content-Type") == "application/json-patch+json":
 		return s.patch(req, o)
+	case req.Verb == "patch" && r.Header.Get("Content-Type") == "application/merge-patch+json":
+		return s.merge(req, o)
 	case req.Verb == "patch" && r.Header.Get("Content-Type") == "application/apply-patch+yaml":
 		return s.apply(req, o)
 	}
@@ -149,14 +150,17 @@ func (s *Server) list(req Request, r *http.Request) any {
 // selectedObjects are the objects that a list or a watch asks for, by namespace and name.
 // The lock is held.
 func (s *Server) selectedObjects(req Request, q url.Values) []map[string]any {
-	var all []map[string]any
-	for _, k := range slices.SortedFunc(maps.Keys(s.objects), func(a, b key) int {
-		return strings.Compare(a.namespace+"/"+a.name, b.namespace+"/"+b.name)
-	}) {
-		o := s.objects[k]
-		if k.resource == req.Resource && (req.Namespace == "" || k.namespace == req.Namespace) && selected(o, q.Get("fieldSelector")) && labelled(o, q.Get("labelSelector")) {
-			all = append(all, o)
+	var keys []key
+	fields, labels := q.Get("fieldSelector"), q.Get("labelSelector")
+	for k, o := range s.objects {
+		if k.resource == req.Resource && (req.Namespace == "" || k.namespace == req.Namespace) && selected(o, fields) && labelled(o, labels) {
+			keys = append(keys, k)
 		}
+	}
+	slices.SortFunc(keys, func(a, b key) int { return strings.Compare(a.namespace+"/"+a.name, b.namespace+"/"+b.name) })
+	var all []map[string]any
+	for _, k := range keys {
+		all = append(all, s.objects[k])
 	}
 	return all
 }

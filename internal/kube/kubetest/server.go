@@ -172,6 +172,7 @@ type Request struct {
 	Namespace   string
 	Name        string
 	Subresource string // status
+	Labels      string // the label selector
 	Code        int    // response code; 0 if pending or injected by a Fault
 	Body        string
 	Time        time.Time

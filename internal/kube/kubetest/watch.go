@@ -165,8 +165,10 @@ func (w *watcher) event(c change) (string, map[string]any) {
 	if c.key.resource != w.req.Resource || w.req.Namespace != "" && w.req.Namespace != c.key.namespace {
 		return "", nil
 	}
-	selector := w.query.Get("fieldSelector")
-	before, after := c.before != nil && selected(c.before, selector), c.after != nil && selected(c.after, selector)
+	matches := func(o map[string]any) bool {
+		return o != nil && selected(o, w.query.Get("fieldSelector")) && labelled(o, w.query.Get("labelSelector"))
+	}
+	before, after := matches(c.before), matches(c.after)
 	switch {
 	case after && before:
 		return "MODIFIED", c.after
