@@ -24,11 +24,38 @@ const (
 type World struct {
 	Policies   []*Policy                    // sorted by name within a namespace
 	Namespaces map[string]map[string]string // their labels, by name
-	// Pods returns the pods of namespaces, and may add others. It is asked only for those that rules can match.
-	Pods func(namespaces []string) []*Pod
+	// Pods returns the pods of namespaces that match a selector, and may add others. It is asked only for those
+	// that rules can match. namespaces is sorted.
+	Pods func(namespaces []string, selector labels.Selector) []*Pod
+	// NodeLocal, if set, reports whether each node hands out the same addresses on a network.
+	NodeLocal func(network string) bool
 
-	resolved map[*policyRule]*resolved
+	resolved map[scopedRule]*resolved
 	size     int // of resolved, in ranges
+}
+
+// scope limits the peers on a node-local network to one node. The zero value limits nothing.
+type scope struct{ network, node string }
+
+func (s scope) excludes(pod *Pod, a Address) bool {
+	return a.Network == s.network && pod.Node != "" && pod.Node != s.node
+}
+
+// scopeOf returns the scope of a pod's link. Peers on other networks, which have ranges of their own, stay.
+func (w *World) scopeOf(pod *Pod, networks ...string) scope {
+	if w.NodeLocal != nil && pod.Node != "" {
+		if i := slices.IndexFunc(networks, w.NodeLocal); i >= 0 {
+			return scope{networks[i], pod.Node}
+		}
+	}
+	return scope{}
+}
+
+// scopedRule is a rule of a policy, as it applies to the links of one scope.
+type scopedRule struct {
+	*policyRule
+	policy *Policy
+	scope  scope
 }
 
 // resolved is the part of a rule that is the same for every pod that it applies to.
@@ -61,18 +88,19 @@ func (w *World) Compile(pod *Pod, networks ...string) Compiled {
 	c := Compiled{Policies: w.Selecting(pod, networks)}
 	for _, d := range filter.Directions() {
 		c.Sides[d].Isolated = slices.ContainsFunc(c.Policies, func(p *Policy) bool { return p.isolates[d] })
-		c.Sides[d].Allow, c.Excess[d] = w.allowed(pod, c.Policies, d)
+		c.Sides[d].Allow, c.Excess[d] = w.allowed(pod, w.scopeOf(pod, networks...), c.Policies, d)
 	}
 	return c
 }
 
-func (w *World) allowed(pod *Pod, policies []*Policy, d filter.Direction) (all []filter.Allow, excess string) {
+func (w *World) allowed(pod *Pod, within scope, policies []*Policy, d filter.Direction) (all []filter.Allow, excess string) {
 	ports, ranges := 0, 0
 	for _, p := range policies {
 		for _, r := range p.rules[d] {
-			more := r.allows(pod, d, w.resolve(p, r, d))
+			more := r.allows(pod, d, w.resolve(scopedRule{r, p, within}, d))
 			for _, a := range more {
-				ports, ranges = ports+max(1, len(a.Ports)), ranges+len(a.Peers)
+				ports += max(1, len(a.Ports))
+				ranges += len(a.Peers)
 			}
 			if ports > MaxPorts || ranges > MaxRanges {
 				return all, r.name
@@ -94,31 +122,33 @@ func (r *policyRule) allows(pod *Pod, d filter.Direction, with *resolved) []filt
 	return append([]filter.Allow{{Rule: r.name, Peers: with.peers, Ports: ports}}, with.named...)
 }
 
-func (w *World) resolve(p *Policy, r *policyRule, d filter.Direction) *resolved {
+func (w *World) resolve(r scopedRule, d filter.Direction) *resolved {
 	if known := w.resolved[r]; known != nil {
 		return known
 	}
 	peers := slices.Clone(r.blocks)
-	w.eachAddress(p, r.selectors, func(_ *Pod, address filter.Range) { peers = append(peers, address) })
+	w.eachAddress(r, r.selectors, func(_ *Pod, address filter.Range) { peers = append(peers, address) })
 	result := &resolved{peers: filter.Join(peers)}
 	if d == filter.Egress && len(r.named) > 0 {
-		result.named = w.resolveNames(p, r, result.peers)
+		result.named = w.resolveNames(r, result.peers)
 	}
-	if w.size += len(peers); w.resolved == nil || w.size > 2*MaxRanges { // bounds the memory for many pods' rules
-		w.resolved, w.size = map[*policyRule]*resolved{}, len(peers)
+	w.size += len(peers)
+	if w.resolved == nil || w.size > 2*MaxRanges { // bounds the memory for many pods' rules
+		w.resolved = map[scopedRule]*resolved{}
+		w.size = len(peers)
 	}
 	w.resolved[r] = result
 	return result
 }
 
 // resolveNames groups the peers of an egress rule by the numbers that they have for its named ports.
-func (w *World) resolveNames(p *Policy, r *policyRule, peers filter.Ranges) (all []filter.Allow) {
+func (w *World) resolveNames(r scopedRule, peers filter.Ranges) (all []filter.Allow) {
 	candidates := r.selectors
 	if len(r.blocks) > 0 { // any pod may have an address in a block
 		candidates = []peerSelector{{labels.Everything(), labels.Everything()}}
 	}
 	byPort := map[filter.Ports][]filter.Range{}
-	w.eachAddress(p, candidates, func(pod *Pod, address filter.Range) {
+	w.eachAddress(r, candidates, func(pod *Pod, address filter.Range) {
 		if peers.Contains(address.From) {
 			for _, port := range pod.resolve(r.named) {
 				byPort[port] = append(byPort[port], address)
@@ -134,37 +164,42 @@ func (w *World) resolveNames(p *Policy, r *policyRule, peers filter.Ranges) (all
 	return all
 }
 
-// eachAddress visits the addresses that the selected pods have on the policy's networks.
-func (w *World) eachAddress(p *Policy, selectors []peerSelector, visit func(*Pod, filter.Range)) {
-	byNamespace := w.podSelectors(p, selectors)
-	if len(byNamespace) == 0 {
-		return
-	}
-	for _, pod := range w.Pods(slices.Collect(maps.Keys(byNamespace))) {
-		if !slices.ContainsFunc(byNamespace[pod.Namespace], func(s labels.Selector) bool { return s.Matches(labels.Set(pod.Labels)) }) {
-			continue
-		}
-		for _, a := range pod.Addresses {
-			if slices.Contains(p.Networks, a.Network) {
-				visit(pod, filter.Range{From: a.IP, To: a.IP})
+// eachAddress visits the addresses that the selected pods have on the policy's networks, some more than once.
+func (w *World) eachAddress(r scopedRule, selectors []peerSelector, visit func(*Pod, filter.Range)) {
+	for _, s := range selectors {
+		for _, pod := range w.selected(r.policy, s) {
+			for _, a := range pod.Addresses {
+				if slices.Contains(r.policy.Networks, a.Network) && !r.scope.excludes(pod, a) {
+					visit(pod, filter.Range{From: a.IP, To: a.IP})
+				}
 			}
 		}
 	}
 }
 
-// podSelectors returns the selectors that apply in each namespace.
-func (w *World) podSelectors(p *Policy, selectors []peerSelector) map[string][]labels.Selector {
-	byNamespace := map[string][]labels.Selector{}
-	for _, s := range selectors {
-		if s.namespaces == nil {
-			byNamespace[p.Namespace] = append(byNamespace[p.Namespace], s.pods)
-			continue
-		}
-		for name, have := range w.Namespaces {
-			if s.namespaces.Matches(labels.Set(have)) {
-				byNamespace[name] = append(byNamespace[name], s.pods)
-			}
+// selected returns the pods that one peer of a policy selects.
+func (w *World) selected(p *Policy, s peerSelector) (all []*Pod) {
+	namespaces := w.namespacesOf(p, s)
+	if len(namespaces) == 0 {
+		return nil
+	}
+	for _, pod := range w.Pods(namespaces, s.pods) {
+		if _, in := slices.BinarySearch(namespaces, pod.Namespace); in && s.pods.Matches(labels.Set(pod.Labels)) {
+			all = append(all, pod)
 		}
 	}
-	return byNamespace
+	return all
+}
+
+func (w *World) namespacesOf(p *Policy, s peerSelector) (names []string) {
+	if s.namespaces == nil {
+		return []string{p.Namespace}
+	}
+	for name, have := range w.Namespaces {
+		if s.namespaces.Matches(labels.Set(have)) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
 }

@@ -43,12 +43,16 @@ const (
 const (
 	// MaxSpec limits a spec as JSON, in bytes, because every node caches all policies.
 	MaxSpec     = 128 << 10
+	maxRules    = MaxPorts // per direction; a link has no room for more
 	maxNetworks = 256
 	maxFindings = 20
 	maxText     = 300
 )
 
 var protocols = map[corev1.Protocol]uint8{"": 6, corev1.ProtocolTCP: 6, corev1.ProtocolUDP: 17, corev1.ProtocolSCTP: 132}
+
+// everywhere is shared by all rules without peers.
+var everywhere = filter.Everywhere()
 
 // Object is a MultiNetworkPolicy. Its spec is not decoded, so that a malformed one cannot fail a whole list.
 type Object struct {
@@ -62,6 +66,8 @@ type Policy struct {
 	Namespace, Name, UID string
 	Networks             []string // as namespace/name
 	Findings             []rule.Finding
+	// ImpliedIngress is set if the policy isolates ingress only because it has no policyTypes.
+	ImpliedIngress bool
 
 	selector labels.Selector
 	isolates [2]bool // by direction
@@ -164,6 +170,7 @@ func (p *Policy) parseNetworks(annotation string) {
 func (p *Policy) parseTypes(spec *networkingv1.NetworkPolicySpec) {
 	if len(spec.PolicyTypes) == 0 {
 		p.isolates = [2]bool{true, len(spec.Egress) > 0}
+		p.ImpliedIngress = len(spec.Ingress) == 0
 	}
 	for i, t := range spec.PolicyTypes {
 		switch strings.ToLower(string(t)) {
@@ -182,17 +189,23 @@ func (p *Policy) parseTypes(spec *networkingv1.NetworkPolicySpec) {
 var peersField = [...]string{"from", "to"}
 
 func (p *Policy) addRule(d filter.Direction, index int, peers []networkingv1.NetworkPolicyPeer, ports []networkingv1.NetworkPolicyPort) {
+	if index == maxRules {
+		p.report(rule.InvalidPolicy, "spec."+d.String(), "has more than %d rules, and those after them allow nothing; merge rules with the same ports", maxRules)
+	}
+	if index >= maxRules {
+		return
+	}
 	field := fmt.Sprintf("%s[%d]", d, index)
 	r := &policyRule{name: p.String() + " " + field, allPorts: len(ports) == 0}
-	if len(peers) == 0 {
-		r.blocks = filter.Everywhere()
-	}
 	for i, peer := range peers {
 		if err := r.addPeer(peer); err != nil {
 			p.report(rule.InvalidPolicy, fmt.Sprintf("spec.%s.%s[%d]", field, peersField[d], i), "%v; this peer allows nothing", err)
 		}
 	}
 	r.blocks = filter.Join(r.blocks)
+	if len(peers) == 0 {
+		r.blocks = everywhere
+	}
 	for i, port := range ports {
 		if err := r.addPort(port); err != nil {
 			p.report(rule.InvalidPolicy, fmt.Sprintf("spec.%s.ports[%d]", field, i), "%v; this port allows nothing", err)

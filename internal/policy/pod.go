@@ -4,8 +4,8 @@
 package policy
 
 import (
-	"encoding/json"
-	"net/netip"
+	"path"
+	"slices"
 	"unique"
 
 	corev1 "k8s.io/api/core/v1"
@@ -16,10 +16,12 @@ import (
 
 // Pod is what policies read of a pod.
 type Pod struct {
-	Namespace string
-	Labels    map[string]string
-	Ports     []NamedPort
-	Addresses []Address
+	Namespace    string
+	Node         string // empty if unknown
+	RuntimeClass string
+	Labels       map[string]string
+	Ports        []NamedPort
+	Addresses    []Address
 }
 
 // NamedPort is a container's port.
@@ -28,15 +30,15 @@ type NamedPort struct {
 	filter.Port
 }
 
-// Address is a pod's address on a network, which is the namespace/name of a NAD.
-type Address struct {
-	Network string
-	IP      netip.Addr
-}
+// Address is a pod's address on a NAD.
+type Address = facts.Address
 
 // PodOf returns a pod without its addresses.
 func PodOf(p *corev1.Pod) *Pod {
-	pod := &Pod{Namespace: unique.Make(p.Namespace).Value(), Labels: p.Labels}
+	pod := &Pod{Namespace: unique.Make(p.Namespace).Value(), Node: unique.Make(p.Spec.NodeName).Value(), Labels: p.Labels}
+	if p.Spec.RuntimeClassName != nil {
+		pod.RuntimeClass = *p.Spec.RuntimeClassName
+	}
 	add := func(c *corev1.Container) {
 		for _, port := range c.Ports {
 			if port.Name != "" {
@@ -55,25 +57,18 @@ func PodOf(p *corev1.Pod) *Pod {
 	return pod
 }
 
-// Addresses returns a pod's addresses on NADs. A pod that is not scheduled or has ended has none, whatever
-// its network-status says.
-func Addresses(p *corev1.Pod) (all []Address) {
-	if p.Spec.HostNetwork || p.Spec.NodeName == "" || facts.Finished(p.Status.Phase) {
-		return nil
-	}
-	var entries []struct {
-		Name string
-		IPs  []string
-	}
-	_ = json.Unmarshal([]byte(p.Annotations["k8s.v1.cni.cncf.io/network-status"]), &entries) // a malformed one lists nothing
-	for _, e := range entries {
-		for _, text := range e.IPs {
-			if ip, err := netip.ParseAddr(text); err == nil && ip.Zone() == "" && facts.IsNAD(e.Name) {
-				all = append(all, Address{unique.Make(e.Name).Value(), ip.Unmap()})
-			}
-		}
-	}
-	return all
+// IsPeer reports whether selectors match the addresses in a pod's network-status. A pod that is not scheduled
+// or has ended has none, whatever that says.
+func IsPeer(p *corev1.Pod) bool {
+	return !p.Spec.HostNetwork && p.Spec.NodeName != "" && !facts.Finished(p.Status.Phase)
+}
+
+// RunsIn reports whether the pod has a RuntimeClass that one of the patterns of path.Match matches.
+func (p *Pod) RunsIn(patterns []string) bool {
+	return p.RuntimeClass != "" && slices.ContainsFunc(patterns, func(pattern string) bool {
+		matches, _ := path.Match(pattern, p.RuntimeClass) // an invalid pattern matches nothing
+		return matches
+	})
 }
 
 // resolve returns the numbers that the pod has for named ports.

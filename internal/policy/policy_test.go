@@ -12,6 +12,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	"sigs.k8s.io/yaml"
 
 	"github.com/weftnet/weft/internal/host/filter"
@@ -41,7 +42,7 @@ func cluster(policies ...*policy.Policy) (*policy.World, *policy.Pod) {
 	pods := []*policy.Pod{pod("x", "db", "db", "x/lan", 81), pod("x", "web", "web", "x/lan", 80), pod("x", "job", "job", "x/lan", 90), pod("y", "yweb", "web", "x/lan", 80), pod("x", "san", "web", "x/san", 80)}
 	return &policy.World{
 		Policies: policies, Namespaces: map[string]map[string]string{"x": {"team": "red"}, "y": {"team": "blue"}},
-		Pods: func(namespaces []string) []*policy.Pod {
+		Pods: func(namespaces []string, _ labels.Selector) []*policy.Pod {
 			return slices.DeleteFunc(slices.Clone(pods), func(p *policy.Pod) bool { return !slices.Contains(namespaces, p.Namespace) })
 		},
 	}, pods[0]
@@ -97,6 +98,10 @@ func TestMeaning(t *testing.T) {
 		{"undecodable", "lan", "ingress: [{}, {ports: [{port: 9999999999}]}]", "", "from web 80, to web 80", "invalid-policy spec"},
 		{"undecodable, for another pod", "lan", "ingress: 1, podSelector: {matchLabels: {app: web}}", "from web 80", "", "invalid-policy spec"},
 		{"too large", "lan", "ingress: [" + strings.Repeat("{},", policy.MaxSpec/3) + "]", "", "from web 80, to web 80", "invalid-policy spec"},
+		{
+			"too many rules", "lan", "ingress: [" + strings.Repeat("{from: [{ipBlock: {cidr: 10.0.0.2/32}}]},", policy.MaxPorts) + "{}]",
+			"from web 80", "from job 80", "invalid-policy spec.ingress",
+		},
 		{"a bad network", "lan, a/b/c", "", "", "from web 80", "invalid-policy annotation " + policy.ForAnnotation},
 		{"no network", "", "", "from web 80", "", "ineffective-policy annotation " + policy.ForAnnotation},
 		{"rules of another type", "lan", "policyTypes: [Ingress], egress: [{to: [" + fromWeb + "]}]", "to host 80", "from web 80", "ineffective-policy spec.egress"},
@@ -136,24 +141,59 @@ func TestRulesBeyondTheLimitAllowNothing(t *testing.T) {
 	for ip := netip.MustParseAddr("10.0.0.0"); len(peer.Addresses) <= policy.MaxRanges; ip = ip.Next().Next() {
 		peer.Addresses = append(peer.Addresses, policy.Address{Network: "x/lan", IP: ip})
 	}
-	w.Pods = func([]string) []*policy.Pod { return []*policy.Pod{peer} }
+	w.Pods = func([]string, labels.Selector) []*policy.Pod { return []*policy.Pod{peer} }
 	if c := w.Compile(db, "x/lan"); c.Excess[filter.Ingress] != "x/p ingress[0]" || len(c.Sides[filter.Ingress].Allow) > 0 || !c.Sides[filter.Ingress].Isolated {
 		t.Errorf("the excess is %q, want an isolated link without the rule", c.Excess)
 	}
 }
 
 func TestWhichPodsArePeers(t *testing.T) {
-	const status = `metadata: {annotations: {k8s.v1.cni.cncf.io/network-status: '[{"name":"pods","ips":["10.9.0.1"]},{"name":"x/lan","ips":["10.0.0.1","x","fe80::1%a"]}]'}}, `
-	for rest, want := range map[string]int{
-		"spec: {nodeName: n1}, status: {phase: Pending}": 1, "spec: {nodeName: n1}, status: {phase: Succeeded}": 0,
-		"spec: {}": 0, "spec: {nodeName: n1, hostNetwork: true}": 0,
+	for manifest, want := range map[string]bool{
+		"spec: {nodeName: n1}, status: {phase: Pending}": true, "spec: {nodeName: n1}, status: {phase: Succeeded}": false,
+		"spec: {}": false, "spec: {nodeName: n1, hostNetwork: true}": false,
 	} {
 		var p corev1.Pod
-		if err := yaml.Unmarshal([]byte("{"+status+rest+"}"), &p); err != nil {
+		if err := yaml.Unmarshal([]byte("{"+manifest+"}"), &p); err != nil {
 			t.Fatal(err)
 		}
-		if got := policy.Addresses(&p); len(got) != want {
-			t.Errorf("%s: got %v, want %d addresses", rest, got, want)
+		if got := policy.IsPeer(&p); got != want {
+			t.Errorf("%s: got %t, want %t", manifest, got, want)
+		}
+	}
+}
+
+func TestPeersOnANodeLocalNetworkShareTheNode(t *testing.T) {
+	w, db := cluster(parse(t, "lan, san", "ingress: [{from: ["+fromWeb+"]}]"))
+	w.NodeLocal = func(string) bool { return true }
+	for _, p := range w.Pods([]string{"x"}, nil) {
+		p.Node = "n1"
+	}
+	allowed := func(node, peer string) bool {
+		receiver := *db
+		receiver.Node = node
+		return w.Judge(&receiver, "x/lan", filter.Ingress, netip.MustParseAddr(hosts[peer]), filter.Port{}).Allowed
+	}
+	if !allowed("n1", "web") || allowed("n2", "web") {
+		t.Error("want web to be a peer only on its own node")
+	}
+	if !allowed("n2", "san") {
+		t.Error("want a pod with a NAD of its own to stay a peer on other nodes")
+	}
+}
+
+func TestWhenAVerdictDependsOnTheAddress(t *testing.T) {
+	const block = "{ipBlock: {cidr: 10.0.0.0/24}}"
+	for rules, want := range map[string]bool{
+		"{from: [" + block + "]}":                                       true,
+		"{from: [{ipBlock: {cidr: 192.0.2.0/24}}]}":                     true,
+		"{from: [" + block + "], ports: [{port: 22}]}":                  false,
+		"{from: [" + block + "]}, {}":                                   false,
+		"{from: [" + block + "]}, {from: [" + fromWeb + "]}":            false,
+		"{from: [" + block + "]}, {ports: [{port: 22}]}":                true,
+		"{from: [{podSelector: {matchLabels: {app: does-not-exist}}}]}": false,
+	} {
+		if v := judge(t, parse(t, "lan", "ingress: ["+rules+"]"), "from web 80"); v.ByAddress != want {
+			t.Errorf("%s: ByAddress is %t, want %t", rules, v.ByAddress, want)
 		}
 	}
 }

@@ -25,7 +25,7 @@ type Verdict struct {
 	Rule string `json:"rule,omitempty"`
 	// Misses is set if the connection is denied.
 	Misses []Miss `json:"misses,omitempty"`
-	// ByAddress is set if a rule has an ipBlock, so that the verdict may depend on the peer's address.
+	// ByAddress is set if an ipBlock could give another verdict if the peer had another address.
 	ByAddress bool `json:"-"`
 }
 
@@ -51,33 +51,59 @@ func ParsePort(text string) (filter.Port, error) {
 
 // Judge evaluates the filter of a pod's link for a connection with a peer.
 func (w *World) Judge(pod *Pod, network string, d filter.Direction, peer netip.Addr, port filter.Port) Verdict {
-	c, v := w.Compile(pod, network), Verdict{Policies: []string{}}
+	c := w.Compile(pod, network)
+	v := Verdict{Policies: []string{}}
 	v.Rule, v.Allowed = c.Sides[d].Admits(peer, port)
-	excess := false
+	var excess, byBlock, regardless bool
 	for _, p := range c.Policies {
 		if !p.isolates[d] {
 			continue
 		}
-		v.Policies, v.Misses = append(v.Policies, p.String()), append(v.Misses, p.misses(d)...)
+		v.Policies = append(v.Policies, p.String())
+		v.Misses = append(v.Misses, p.misses(d)...)
 		for _, r := range p.rules[d] {
-			v.ByAddress = v.ByAddress || len(r.blocks) > 0 && !slices.Equal(r.blocks, filter.Everywhere())
 			excess = excess || r.name == c.Excess[d]
-			why := "the port is not among its ports"
-			switch {
-			case excess:
-				why = ExcessText()
-			case !w.resolve(p, r, d).peers.Contains(peer):
-				why = "the peer matches nothing in its list " + strconv.Quote(peersField[d])
-			case len(r.named) > 0:
-				why += "; a name means the receiver's container port with that name and protocol"
+			if excess {
+				v.Misses = append(v.Misses, Miss{r.name, ExcessText()})
+				continue
 			}
-			v.Misses = append(v.Misses, Miss{r.name, why})
+			with := w.resolve(scopedRule{r, p, w.scopeOf(pod, network)}, d)
+			v.Misses = append(v.Misses, Miss{r.name, r.miss(d, with, peer)})
+			if r.hasPort(pod, d, port) {
+				byBlock = byBlock || len(r.blocks) > 0
+				regardless = regardless || r.matchesAtAnyAddress(pod, d, with, peer, port)
+			}
 		}
 	}
+	v.ByAddress = byBlock && !regardless
 	if v.Allowed {
 		v.Misses = nil
 	}
 	return v
+}
+
+// miss says why the rule does not allow a connection with a peer, assuming that it does not.
+func (r *policyRule) miss(d filter.Direction, with *resolved, peer netip.Addr) string {
+	switch {
+	case !with.peers.Contains(peer):
+		return "the peer matches nothing in its list " + strconv.Quote(peersField[d])
+	case len(r.named) > 0:
+		return "the port is not among its ports; a name means the receiver's container port with that name and protocol"
+	}
+	return "the port is not among its ports"
+}
+
+// hasPort reports whether the rule can allow a port for some peer.
+func (r *policyRule) hasPort(pod *Pod, d filter.Direction, port filter.Port) bool {
+	anyone := filter.Side{Isolated: true, Allow: r.allows(pod, d, &resolved{peers: everywhere})}
+	_, ok := anyone.Admits(netip.IPv4Unspecified(), port)
+	return ok || d == filter.Egress && len(r.named) > 0
+}
+
+// matchesAtAnyAddress reports whether the rule allows a connection without the help of an ipBlock.
+func (r *policyRule) matchesAtAnyAddress(pod *Pod, d filter.Direction, with *resolved, peer netip.Addr, port filter.Port) bool {
+	_, ok := filter.Side{Isolated: true, Allow: r.allows(pod, d, with)}.Admits(peer, port)
+	return ok && (!r.blocks.Contains(peer) || slices.Equal(r.blocks, everywhere))
 }
 
 // misses returns what keeps a policy from allowing connections, apart from its valid rules.

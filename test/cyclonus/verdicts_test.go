@@ -11,6 +11,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/weftnet/weft/internal/host/filter"
 	"github.com/weftnet/weft/internal/policy"
@@ -25,7 +26,7 @@ func (c *cluster) filters(t *testing.T) (all [][2]filter.Side) {
 		pod.Addresses = []policy.Address{{Network: network, IP: p.IP}}
 		pods = append(pods, pod)
 	}
-	w := policy.World{Namespaces: c.Namespaces, Pods: func(namespaces []string) []*policy.Pod {
+	w := policy.World{Namespaces: c.Namespaces, Pods: func(namespaces []string, _ labels.Selector) []*policy.Pod {
 		return slices.DeleteFunc(slices.Clone(pods), func(p *policy.Pod) bool { return !slices.Contains(namespaces, p.Namespace) })
 	}}
 	for _, p := range c.multiPolicies() {

@@ -13,14 +13,17 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"net/netip"
 	"slices"
 	"strings"
+	"unique"
 
 	"github.com/containernetworking/cni/pkg/types"
 	types100 "github.com/containernetworking/cni/pkg/types/100"
 
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/results"
+	"github.com/weftnet/weft/internal/facts"
 )
 
 // Entry is one element of the annotation.
@@ -51,6 +54,19 @@ func Parse(annotations map[string]string) (entries []Entry, err error) {
 		return nil, errors.New("annotation " + plan.StatusAnnotation + " is malformed")
 	}
 	return entries, nil
+}
+
+// Addresses returns the valid addresses on NADs that a pod's annotations list.
+func Addresses(annotations map[string]string) (all []facts.Address) {
+	entries, _ := Parse(annotations) // a malformed annotation lists nothing
+	for _, e := range entries {
+		for _, text := range e.IPs {
+			if ip, err := netip.ParseAddr(text); err == nil && ip.Zone() == "" && facts.IsNAD(e.Name) {
+				all = append(all, facts.Address{Network: unique.Make(e.Name).Value(), IP: ip.Unmap()})
+			}
+		}
+	}
+	return all
 }
 
 // Build returns a pod's entries. rs and infos are indexed like p.Attachments. A missing result yields

@@ -1,0 +1,8 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package facts
+
+// SandboxedRuntimes matches the usual names of the RuntimeClasses of Kata Containers and gVisor. They take
+// packets from the pod's link before its nftables see them.
+const SandboxedRuntimes = "*kata*, *gvisor*, *runsc*"
