@@ -5,8 +5,6 @@ package lint
 
 import (
 	"cmp"
-	"fmt"
-	"strings"
 
 	"go.yaml.in/yaml/v3"
 	corev1 "k8s.io/api/core/v1"
@@ -35,7 +33,8 @@ func newNetworkService(o manifests.Object, namespace string) *networkService {
 	s.Namespace, s.Name = cmp.Or(scalar(child(meta, "namespace")), namespace, "default"), scalar(child(meta, "name"))
 	s.Labels, s.Annotations = stringMap(child(meta, "labels")), stringMap(child(meta, "annotations"))
 	s.Spec.Selector, s.Spec.ClusterIP = stringMap(child(o.Node, "spec", "selector")), scalar(child(o.Node, "spec", "clusterIP"))
-	if s.Spec.Type = corev1.ServiceType(scalar(child(o.Node, "spec", "type"))); !service.Annotated(&s.Service) {
+	s.Spec.Type = corev1.ServiceType(scalar(child(o.Node, "spec", "type")))
+	if !service.Annotated(&s.Service) {
 		return nil
 	}
 	return s
@@ -51,7 +50,7 @@ func stringMap(n *yaml.Node) map[string]string {
 	return all
 }
 
-// noteSlice remembers an EndpointSlice that Kubernetes wrote for a Service's selector.
+// noteSlice remembers an EndpointSlice that another manager wrote for a Service.
 func (w *World) noteSlice(o manifests.Object) {
 	if o.Kind != "EndpointSlice" {
 		return
@@ -59,11 +58,9 @@ func (w *World) noteSlice(o manifests.Object) {
 	meta, slice := child(o.Node, "metadata"), &discoveryv1.EndpointSlice{}
 	slice.Labels = stringMap(child(meta, "labels"))
 	if endpoints := child(o.Node, "endpoints"); endpoints != nil && len(endpoints.Content) > 0 {
-		if slice.Endpoints = []discoveryv1.Endpoint{{}}; child(endpoints.Content[0], "targetRef") != nil {
-			slice.Endpoints[0].TargetRef = &corev1.ObjectReference{}
-		}
+		slice.Endpoints = []discoveryv1.Endpoint{{}}
 	}
-	if service.FromSelector(slice) {
+	if service.IsLeftover(slice) {
 		namespace := cmp.Or(scalar(child(meta, "namespace")), w.Set.Namespace, "default")
 		w.selectorSlices[namespace+"/"+slice.Labels[discoveryv1.LabelServiceName]] = scalar(child(meta, "name"))
 	}
@@ -71,20 +68,19 @@ func (w *World) noteSlice(o manifests.Object) {
 
 func (w *World) checkServices() (found []Finding) {
 	for _, s := range w.services {
-		add := func(id rule.ID, err error) {
-			if err == nil {
-				return
+		add := func(id rule.ID, p *service.Problem) {
+			if p != nil {
+				found = append(found, locateIn(s.source, id.At(s.object(), p.Field, p.Text)))
 			}
-			field, text, _ := strings.Cut(err.Error(), ": ")
-			found = append(found, locateIn(s.source, id.At(s.object(), field, text)))
 		}
-		binding, err := service.Parse(&s.Service)
-		if add(rule.InvalidService, err); err != nil {
+		binding, problem := service.Parse(&s.Service)
+		if problem != nil {
+			add(rule.InvalidService, problem)
 			continue
 		}
 		nad := w.Set.NAD(plan.NADRef(binding.Network))
 		if !nad.Found {
-			add(rule.MissingNetwork, fmt.Errorf("annotation %s: NetworkAttachmentDefinition %s does not exist", service.NetworkAnnotation, binding.Network))
+			add(rule.MissingNetwork, &service.Problem{Field: service.NetworkField, Text: nadKind + " " + binding.Network.String() + " does not exist"})
 		}
 		add(rule.UnreachableClusterIP, service.Unreachable(&s.Service, validate.HidingPlugin(nad.Config)))
 		if slice, ok := w.selectorSlices[s.Namespace+"/"+s.Name]; ok {

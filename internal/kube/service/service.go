@@ -7,7 +7,6 @@
 package service
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 
@@ -39,32 +38,47 @@ func Annotated(s *corev1.Service) bool {
 	return network || selector
 }
 
-// Parse returns the binding of an annotated Service. An error names the field.
-func Parse(s *corev1.Service) (Binding, error) {
-	ref, pods := strings.TrimSpace(s.Annotations[NetworkAnnotation]), strings.TrimSpace(s.Annotations[SelectorAnnotation])
-	namespace, name, qualified := strings.Cut(ref, "/")
-	if !qualified {
-		namespace, name = s.Namespace, ref
+// Problem is a mistake in a field of a Service.
+type Problem struct{ Field, Text string }
+
+func (p *Problem) Error() string { return p.Field + ": " + p.Text }
+
+func problem(field, format string, args ...any) *Problem {
+	return &Problem{field, fmt.Sprintf(format, args...)}
+}
+
+// The annotations as fields.
+const (
+	NetworkField  = "annotation " + NetworkAnnotation
+	selectorField = "annotation " + SelectorAnnotation
+)
+
+// Parse returns the binding of an annotated Service, or why it has none.
+func Parse(s *corev1.Service) (Binding, *Problem) {
+	ref := strings.TrimSpace(s.Annotations[NetworkAnnotation])
+	pods := strings.TrimSpace(s.Annotations[SelectorAnnotation])
+	network := types.NamespacedName{Namespace: s.Namespace, Name: ref}
+	if namespace, name, qualified := strings.Cut(ref, "/"); qualified {
+		network = types.NamespacedName{Namespace: namespace, Name: name}
 	}
-	var selector labels.Selector
-	var err error
 	switch {
 	case ref == "":
-		err = fmt.Errorf("annotation %s: is missing; set it to the NAD's name or namespace/name", NetworkAnnotation)
-	case len(validation.IsDNS1123Label(namespace))+len(validation.IsDNS1123Subdomain(name)) > 0:
-		err = fmt.Errorf("annotation %s: %.100q is not one NAD's name or namespace/name", NetworkAnnotation, ref)
+		return Binding{}, problem(NetworkField, "is missing; set it to the NAD's name or namespace/name")
+	case len(validation.IsDNS1123Label(network.Namespace))+len(validation.IsDNS1123Subdomain(network.Name)) > 0:
+		return Binding{}, problem(NetworkField, "%.100q is not one NAD's name or namespace/name", ref)
 	case s.Spec.Type == corev1.ServiceTypeExternalName:
-		err = errors.New("spec.type: an ExternalName Service has no endpoints; remove the type and externalName")
+		return Binding{}, problem("spec.type", "an ExternalName Service has no endpoints; remove the type and externalName")
 	case len(s.Spec.Selector) > 0:
-		err = fmt.Errorf("spec.selector: makes Kubernetes publish the pods' primary addresses; delete the Service and create it again with only the annotation %s", SelectorAnnotation)
+		return Binding{}, problem("spec.selector",
+			"makes Kubernetes publish the pods' primary addresses; delete the Service and create it again with only the annotation %s", SelectorAnnotation)
 	case pods == "":
-		err = fmt.Errorf("annotation %s: is missing; set it to a label selector such as app=db", SelectorAnnotation)
+		return Binding{}, problem(selectorField, "is missing; set it to a label selector such as app=db")
 	case len(pods) > maxSelector:
-		err = fmt.Errorf("annotation %s: has %d bytes, at most %d are allowed; give the pods a common label", SelectorAnnotation, len(pods), maxSelector)
-	default:
-		if selector, err = labels.Parse(pods); err != nil {
-			err = fmt.Errorf("annotation %s: %.100q is not a label selector such as app=db,tier!=test", SelectorAnnotation, pods)
-		}
+		return Binding{}, problem(selectorField, "has %d bytes, at most %d are allowed; give the pods a common label", len(pods), maxSelector)
 	}
-	return Binding{types.NamespacedName{Namespace: namespace, Name: name}, selector}, err
+	selector, err := labels.Parse(pods)
+	if err != nil {
+		return Binding{}, problem(selectorField, "%.100q is not a label selector such as app=db,tier!=test", pods)
+	}
+	return Binding{network, selector}, nil
 }

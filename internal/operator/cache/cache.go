@@ -31,11 +31,11 @@ import (
 
 	"github.com/weftnet/weft/api/v1alpha1"
 	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/kube/service"
 )
 
-// ManagedBy is the managed-by label of the operator's EndpointSlices. deploy/services/policy.yaml limits
-// the operator to it.
-const ManagedBy = "endpoints.weftnet.github.io"
+// ManagedBy is the managed-by label of the operator's EndpointSlices.
+const ManagedBy = service.ManagedBy
 
 // Kinds of which the operator reads only the metadata, or for which it has no Go type.
 var (

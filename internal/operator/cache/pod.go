@@ -4,9 +4,7 @@
 package cache
 
 import (
-	"net/netip"
 	"slices"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -28,14 +26,8 @@ type Pod struct {
 	// Requests are the NADs that the pod asks for. An empty namespace means the node's multusNamespace.
 	Requests  []plan.NADRef
 	Unparsed  bool               // the pod has a networks annotation without a valid request
-	Addresses []Address          // those in network-status that an EndpointSlice may hold
+	Addresses []facts.Address    // those in network-status that an EndpointSlice may hold
 	Report    *nodereport.Report // only of an agent
-}
-
-// Address is an address on a NAD.
-type Address struct {
-	Network string // namespace/name
-	Addr    netip.Addr
 }
 
 // AgentsByNode is the index that ReportOf needs.
@@ -67,12 +59,9 @@ func (f Features) trimPod(p *corev1.Pod) *Pod {
 		small.Requests = append(small.Requests, r.Network)
 	}
 	small.Unparsed = small.Requests == nil && p.Annotations[plan.NetworksAnnotation] != ""
-	entries, _ := netstatus.Parse(p.Annotations) // an invalid annotation lists nothing
-	for _, e := range entries {
-		for _, text := range e.IPs {
-			if addr, err := netip.ParseAddr(text); err == nil && strings.Contains(e.Name, "/") && addr.IsGlobalUnicast() && addr.Zone() == "" {
-				small.Addresses = append(small.Addresses, Address{e.Name, addr.Unmap()})
-			}
+	for _, a := range netstatus.Addresses(p.Annotations) {
+		if a.IP.IsGlobalUnicast() {
+			small.Addresses = append(small.Addresses, a)
 		}
 	}
 	return small

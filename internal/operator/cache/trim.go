@@ -90,20 +90,20 @@ func trimService(s *corev1.Service) *Service {
 	if !service.Annotated(s) {
 		return &Service{Service: corev1.Service{ObjectMeta: identity(s)}}
 	}
-	binding, err := service.Parse(s)
-	if err != nil {
-		return &Service{Service: corev1.Service{ObjectMeta: identity(s)}, Invalid: err}
+	binding, problem := service.Parse(s)
+	if problem != nil {
+		return &Service{Service: corev1.Service{ObjectMeta: identity(s)}, Invalid: problem}
 	}
 	s.ManagedFields = nil
 	return &Service{Service: *s, Binding: &binding}
 }
 
-// trimSlice keeps of another manager's slice only what service.FromSelector reads.
+// trimSlice keeps of another manager's slice only what service.IsLeftover reads.
 func trimSlice(s *discoveryv1.EndpointSlice) *discoveryv1.EndpointSlice {
 	small := &discoveryv1.EndpointSlice{ObjectMeta: identity(s)}
-	if service.FromSelector(s) {
+	if service.IsLeftover(s) {
 		small.Labels = map[string]string{discoveryv1.LabelManagedBy: s.Labels[discoveryv1.LabelManagedBy], discoveryv1.LabelServiceName: s.Labels[discoveryv1.LabelServiceName]}
-		small.Endpoints = []discoveryv1.Endpoint{{TargetRef: s.Endpoints[0].TargetRef}}
+		small.Endpoints = []discoveryv1.Endpoint{{}}
 	}
 	return small
 }

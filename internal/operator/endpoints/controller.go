@@ -185,7 +185,7 @@ func (c *Controller) podChanged(old, now *cache.Pod) {
 }
 
 // sliceChanged repairs changes by others, removes the slices of a Service that lost its annotations
-// while no operator ran, and notices those that a selector left.
+// while no operator ran, and notices those of other managers.
 func (c *Controller) sliceChanged(old, now *discoveryv1.EndpointSlice) {
 	switch {
 	case own(old) && !own(now) && !c.tracker.HandleDeletion(old):
@@ -194,7 +194,7 @@ func (c *Controller) sliceChanged(old, now *discoveryv1.EndpointSlice) {
 		c.queueService(serviceOf(now))
 	}
 	for _, slice := range []*discoveryv1.EndpointSlice{old, now} {
-		if slice != nil && service.FromSelector(slice) && annotated(c.services.Get(serviceOf(slice).String())) {
+		if slice != nil && service.IsLeftover(slice) && annotated(c.services.Get(serviceOf(slice).String())) {
 			c.queueService(serviceOf(slice))
 		}
 	}

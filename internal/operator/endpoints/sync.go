@@ -41,12 +41,22 @@ func (c *Controller) work(ctx context.Context) {
 		}
 		if t.pod != nil {
 			c.queueSelecting(t.pod)
-		} else if err := c.sync(ctx, t.ObjectName); err == nil {
-			c.queue.Forget(t)
-		} else if c.queue.AddRateLimited(t); !errors.Is(err, errStale) {
-			c.cfg.Log.WarnContext(ctx, "cannot write all endpoints of a Service; retrying", "service", t.String(), "error", err)
+		} else {
+			c.syncOrRetry(ctx, t)
 		}
 		c.queue.Done(t)
+	}
+}
+
+func (c *Controller) syncOrRetry(ctx context.Context, t task) {
+	err := c.sync(ctx, t.ObjectName)
+	if err == nil {
+		c.queue.Forget(t)
+		return
+	}
+	c.queue.AddRateLimited(t)
+	if !errors.Is(err, errStale) {
+		c.cfg.Log.WarnContext(ctx, "cannot write all endpoints of a Service; retrying", "service", t.String(), "error", err)
 	}
 }
 
@@ -93,7 +103,9 @@ func (c *Controller) sync(ctx context.Context, name toolscache.ObjectName) error
 func advice(s *cache.Service, nad *cache.NAD, leftovers []string) (warnings []warning) {
 	ignored := s.Annotations[rule.IgnoreAnnotation]
 	if nad != nil && !rule.Ignored(ignored, rule.UnreachableClusterIP) {
-		warnings = append(warnings, warning{reasonUnreachable, service.Unreachable(&s.Service, nad.HidingPlugin)})
+		if problem := service.Unreachable(&s.Service, nad.HidingPlugin); problem != nil {
+			warnings = append(warnings, warning{reasonUnreachable, problem})
+		}
 	}
 	if leftovers != nil && !rule.Ignored(ignored, rule.LeftoverEndpoints) {
 		warnings = append(warnings, warning{reasonLeftover, service.Leftover(slices.Min(leftovers))})
@@ -131,7 +143,8 @@ func (c *Controller) warn(s *cache.Service, warnings ...warning) {
 			continue
 		}
 		text := string(s.UID) + w.problem.Error()
-		if texts = append(texts, text); !slices.Contains(last, text) {
+		texts = append(texts, text)
+		if !slices.Contains(last, text) {
 			c.recorder.Event(&s.Service, corev1.EventTypeWarning, w.reason, w.problem.Error())
 		}
 	}

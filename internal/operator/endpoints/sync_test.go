@@ -219,10 +219,12 @@ func TestSync(t *testing.T) {
 		"cluster IP of another proxy": {
 			objects: []string{edit(clusterIP, "uid: db", "uid: db, labels: {service.kubernetes.io/service-proxy-name: other}"), data},
 		},
-		"slice of an earlier selector":  {objects: []string{data, a, foreignSlice("endpointslice")}, want: "a=10.1.0.1", warning: "EndpointSlice db-kube"},
-		"mirror of an earlier selector": {objects: []string{data, foreignSlice("endpointslicemirroring")}, warning: reasonLeftover},
-		"mirror of a user's Endpoints":  {objects: []string{data, edit(foreignSlice("endpointslicemirroring"), "targetRef", "x")}},
-		"large selector":                {objects: []string{serviceWith(bound+strings.Repeat("b", 4096), ""), data, a}, warning: "at most 4096"},
+		"slice of an earlier selector":   {objects: []string{data, a, foreignSlice("endpointslice")}, want: "a=10.1.0.1", warning: "EndpointSlice db-kube"},
+		"mirror of an earlier selector":  {objects: []string{data, foreignSlice("endpointslicemirroring")}, warning: reasonLeftover},
+		"mirror of a user's Endpoints":   {objects: []string{data, edit(foreignSlice("endpointslicemirroring"), "targetRef", "x")}, warning: reasonLeftover},
+		"slice of another controller":    {objects: []string{data, foreignSlice("multus")}, warning: reasonLeftover},
+		"empty slice of another manager": {objects: []string{data, edit(foreignSlice("endpointslice"), "endpoints: [", "x: [")}},
+		"large selector":                 {objects: []string{serviceWith(bound+strings.Repeat("b", 4096), ""), data, a}, warning: "at most 4096"},
 
 		"shared address, older pod": {objects: []string{data, pod("a", "10.1.0.1", newer), pod("b", "10.1.0.1", older)}, want: "b=10.1.0.1"},
 		"shared address, ready pod": {objects: []string{data, unready(pod("a", "10.1.0.1", older)), pod("b", "10.1.0.1", newer)}, want: "b=10.1.0.1"},
@@ -251,6 +253,47 @@ func TestSync(t *testing.T) {
 			}
 			if !strings.Contains(warning, c.warning) || c.warning == "" && warning != "" {
 				t.Errorf("the event is %q, want %q", warning, c.warning)
+			}
+		})
+	}
+}
+
+// A pod can ask a static network for any address, such as the primary address of another tenant's pod.
+func TestOnlyHeadlessServicesPublishUnverifiedAddresses(t *testing.T) {
+	const static, want = `"type": "static"`, "a=10.244.0.2"
+	routed := func(ipam, subnets string) string {
+		return edit(nad(ipam, `annotations: {weftnet.github.io/service-subnets: "`+subnets+`"}`), "macvlan", "ptp")
+	}
+	published := slice("a", "10.244.0.2")
+	for name, c := range map[string]struct {
+		objects       []string
+		want, warning string
+	}{
+		"static":             {[]string{routed(static, "")}, "", "use a headless Service"},
+		"DHCP":               {[]string{routed(`"type": "dhcp"`, "")}, "", "use a headless Service"},
+		"published before":   {[]string{routed(static, ""), published}, "", "use a headless Service"},
+		"headless":           {[]string{routed(static, ""), serviceWith(bound, "clusterIP: None, ipFamilies: [IPv4]")}, want, ""},
+		"a listed subnet":    {[]string{routed(static, "fd00::/64, 10.244.0.0/30")}, want, ""},
+		"another subnet":     {[]string{routed(static, "10.1.0.0/16")}, "", "use a headless Service"},
+		"an invalid subnet":  {[]string{routed(static, "10.244.0.2")}, "", `"10.244.0.2" is not a CIDR`},
+		"listed in the NAD":  {[]string{routed(static+`, "addresses": [{"address": "10.244.0.2/24"}]`, "")}, want, ""},
+		"leased":             {[]string{routed(static, ""), addressLease("default/data", "10.244.0.2", "a", "attachments/x")}, want, ""},
+		"a typo in the NAD":  {[]string{routed(subnet+",", ""), published}, want, ""},
+		"new despite a typo": {[]string{routed(static+",", "")}, "", "use a headless Service"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			nodePort := serviceWith(bound, "type: NodePort, clusterIP: 10.96.0.9, ipFamilies: [IPv4]")
+			r := newRig(t, true, append([]string{nodePort, pod("a", "10.244.0.2", "")}, c.objects...)...)
+			if err := r.sync(t.Context(), toolscache.NewObjectName("default", "db")); err != nil {
+				t.Fatal(err)
+			}
+			var warning string
+			if len(r.warnings.Events) > 0 {
+				warning = <-r.warnings.Events
+			}
+			if got := r.published(); got != c.want || !strings.Contains(warning, c.warning) || c.warning == "" && warning != "" {
+				t.Errorf("got the endpoints %q and the event %q, want %q and %q", got, warning, c.want, c.warning)
 			}
 		})
 	}
