@@ -38,6 +38,11 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [servicecidrs]
     verbs: [list, watch]
+  # A stopping agent removes the pods' rules if policies were turned off. By then their own role is gone.
+  - apiGroups: [apps]
+    resources: [daemonsets]
+    resourceNames: [weft-agent]
+    verbs: [get]
   # Looks up a starting pod's DRA devices.
   - apiGroups: [resource.k8s.io]
     resources: [resourceclaims]

@@ -12,6 +12,7 @@ import (
 
 	"github.com/weftnet/weft/internal/agent/cni/install"
 	"github.com/weftnet/weft/internal/agent/config"
+	"github.com/weftnet/weft/internal/agent/enforce"
 )
 
 const usage = `weft-agent runs on every node. It plans pod networks for weft-cni, writes the
@@ -134,5 +135,6 @@ func installOptions(cfg config.Config, o options) install.Options {
 	return install.Options{
 		ConfDir: cfg.CNI.ConfDir, ConfName: cfg.CNI.ConfName, BinDir: cfg.CNI.BinDir, StateDir: cfg.StateDir,
 		AgentSocket: cfg.AgentSocket(), Source: o.source, Force: o.force, IPAM: cfg.IPAM.Enabled,
+		RemoveFilters: enforce.LedgerIn(cfg.SocketDir).RemoveAll,
 	}
 }

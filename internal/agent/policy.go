@@ -8,7 +8,9 @@ import (
 	"encoding/json"
 	"log/slog"
 	"slices"
+	"time"
 
+	"github.com/weftnet/weft/internal/agent/cni/applier"
 	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/agent/enforce"
@@ -21,23 +23,98 @@ import (
 	"github.com/weftnet/weft/internal/host/filter"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/ipam"
+	"github.com/weftnet/weft/internal/kube/nodereport"
 )
 
+// addPolicy adds the enforcer or, while policies are off, what removes its filters.
 func (a *Agent) addPolicy(log *slog.Logger) {
-	a.policy = enforce.New(enforce.Options{Cluster: a.cluster, Records: a.observer, Claimed: a.claimedNetworks}, log)
-	a.metrics.Policy(a.policy.Dropped)
-	a.view.Filters = func(s *recordwatch.Sandbox) (all []debug.Filter) {
-		for _, f := range a.policy.Filters(s) {
-			all = append(all, debug.Filter{
-				Network: f.Network, Interface: f.Name, Policies: f.Policies,
-				DroppedIngress: f.Dropped[filter.Ingress], DroppedEgress: f.Dropped[filter.Egress],
-			})
-		}
-		return all
+	ledger := enforce.LedgerIn(a.cfg.SocketDir)
+	a.view.PolicyState = a.policyState
+	if !a.cfg.Policy.Enabled {
+		a.filters = &enforce.Remover{Cluster: a.cluster, Ledger: ledger}
+		return
 	}
+	a.policy = enforce.New(enforce.Options{
+		Cluster: a.cluster, Records: a.observer, Claimed: a.claimedNetworks, Ledger: ledger,
+		ResultsDir: applier.DefaultResultsDir, MultusDir: a.cfg.CNI.MultusDir(), SandboxedRuntimes: a.cfg.Policy.SandboxedRuntimeClasses,
+	}, log)
+	a.filters = a.policy
+	a.metrics.Policy(a.policy.Dropped, a.unenforcedPods)
+	a.view.Filters = func(s *recordwatch.Sandbox) []debug.Filter { return debugFilters(a.policy.Filters(s)) }
 	if a.driver != nil {
 		a.driver.UsePolicy(a.policy.Admit)
 	}
+}
+
+// filterKeeper keeps the filters of the node's pods as the configuration asks.
+type filterKeeper interface {
+	Run(context.Context) error
+	Faults() []enforce.Fault
+}
+
+// keepFilters runs the filterKeeper. Afterwards it removes the filters if the agent stops because policies were
+// turned off. In doubt they stay.
+func (a *Agent) keepFilters(ctx context.Context) error {
+	const timeout = 3 * time.Second
+	if err := a.filters.Run(ctx); err != nil || a.policy == nil || a.cfg.PodName == "" {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
+	defer cancel()
+	off, err := enforce.TurnedOff(ctx, a.cluster.API().JSON(), a.cfg.PodNamespace, a.cfg.PodName)
+	if err != nil {
+		a.log.Info("cannot tell whether policies stay enabled, so pods keep their rules", "error", err)
+	}
+	if off {
+		left := a.policy.Ledger.RemoveAll() // the next agent reports these
+		a.log.Info("removed the rules of pods, because policies were turned off", "failed", len(left))
+	}
+	return nil
+}
+
+func (a *Agent) unenforcedPods() int {
+	pods := map[facts.PodRef]bool{}
+	for _, f := range a.filters.Faults() {
+		pods[f.Pod] = true
+	}
+	return len(pods)
+}
+
+// unenforced returns the faults for the node report.
+func (a *Agent) unenforced() nodereport.UnenforcedPods {
+	const maxWhy = 512
+	all := nodereport.UnenforcedPods{}
+	for _, f := range a.filters.Faults() {
+		all = all.With(f.Pod.Namespace+"/"+f.Pod.Name, f.Network, cnierr.Bound(f.Why.Error(), maxWhy))
+	}
+	return all
+}
+
+// policyState completes the pods of the debug socket.
+func (a *Agent) policyState(pods []debug.Pod) {
+	faults := a.filters.Faults()
+	for i := range pods {
+		p := &pods[i]
+		ref := facts.PodRef{Namespace: p.Namespace, Name: p.Name, UID: p.UID}
+		for _, f := range faults {
+			if f.Pod == ref {
+				p.PolicyFaults = append(p.PolicyFaults, debug.PolicyFault{Network: f.Network, Interface: f.Name, Message: f.Error()})
+			}
+		}
+		if a.policy != nil {
+			p.Filters = debugFilters(a.policy.UnrecordedFilters(ref))
+		}
+	}
+}
+
+func debugFilters(filters []enforce.Filter) (all []debug.Filter) {
+	for _, f := range filters {
+		all = append(all, debug.Filter{
+			Network: f.Network, Interface: f.Name, Policies: f.Policies,
+			DroppedIngress: f.Dropped[filter.Ingress], DroppedEgress: f.Dropped[filter.Egress],
+		})
+	}
+	return all
 }
 
 // needsFilters reports whether a planned pod has links that a policy could select.

@@ -27,6 +27,7 @@ import (
 type policyRig struct {
 	*lossRig
 	sockets map[string]*net.UDPConn // by address and port
+	senders string                  // the network namespace of the other hosts
 }
 
 const (
@@ -39,7 +40,7 @@ const (
 
 func newPolicyRig(t testing.TB) *policyRig {
 	t.Helper()
-	r := &policyRig{lossRig: newLossRig(t, "macvlan", "host-local"), sockets: map[string]*net.UDPConn{}}
+	r := &policyRig{lossRig: newLossRig(t, "macvlan", "host-local"), sockets: map[string]*net.UDPConn{}, senders: "/proc/thread-self/ns/net"}
 	r.config["policy"] = map[string]any{"enabled": true}
 	if err := os.Symlink(filepath.Join(binaries.Plugins(t), "static"), filepath.Join(r.binDir(), "static")); err != nil {
 		t.Fatal(err)
@@ -88,7 +89,7 @@ func (r *policyRig) socket(netns, address string) *net.UDPConn {
 // reaches sends a packet to port 80 of the pod. A second one to port 7 shows when the first would have arrived.
 func (r *policyRig) reaches(from string) bool {
 	r.t.Helper()
-	probed, last, sender := r.socket(r.netns, "0.0.0.0:80"), r.socket(r.netns, "0.0.0.0:7"), r.socket("/proc/thread-self/ns/net", from+":1000")
+	probed, last, sender := r.socket(r.netns, "0.0.0.0:80"), r.socket(r.netns, "0.0.0.0:7"), r.socket(r.senders, from+":1000")
 	nonce := fmt.Append(nil, time.Now().UnixNano())
 	arrives := func(conn *net.UDPConn, wait time.Duration) bool {
 		conn.SetReadDeadline(time.Now().Add(wait))

@@ -57,6 +57,7 @@ func agentAlerts() map[string]alertCase {
 		"WeftConfigurationFought":       simple(10, "weft_conf_restored_total", rising, once),
 		"WeftPodsUnattached":            simple(3, "weft_unattached_pods", "1x3", "1 1 0x3"),
 		"WeftInterfacesLost":            simple(3, "weft_lost_interfaces", "2x3", "2 2 0x3"),
+		"WeftPolicyNotEnforced":         simple(3, "weft_policy_unenforced_pods", "2x3", "2 2 0x3"),
 		"WeftStatusLate":                simple(8, "weft_reconcile_lag_seconds", "0+60x8", "0 60 120 0x8"),
 		"WeftStatusForbidden": {
 			5,

@@ -82,7 +82,10 @@ type IPAM struct {
 }
 
 // Policy configures network policies on secondary networks.
-type Policy struct{ Enabled bool }
+type Policy struct {
+	Enabled                 bool
+	SandboxedRuntimeClasses []string // patterns of path.Match
+}
 
 // VMI configures interface reporting for KubeVirt VMIs.
 type VMI struct {

@@ -6,6 +6,7 @@ package config
 import (
 	"fmt"
 	"log/slog"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/facts"
 )
 
 // Key documents one configuration key.
@@ -122,6 +124,10 @@ func (c *Config) ipamFields() []field {
 func (c *Config) policyFields() []field {
 	return []field{
 		{Key{"policy.enabled", "false", "enforce MultiNetworkPolicies. Needs NET_ADMIN and SYS_ADMIN. `WEFT_POLICY` overrides it"}, flag(&c.Policy.Enabled), c.checkPolicy},
+		{Key{
+			"policy.sandboxedRuntimeClasses", facts.SandboxedRuntimes,
+			"list of RuntimeClasses whose traffic cannot be filtered, so that a selected pod does not start. `*` matches any text",
+		}, patterns(&c.Policy.SandboxedRuntimeClasses), nil},
 	}
 }
 
@@ -144,6 +150,31 @@ func text(at *string) setter {
 			*at = s
 		}
 		return err
+	}}
+}
+
+// patterns decodes a list of shell patterns, or one string that separates them by commas.
+func patterns(at *[]string) setter {
+	return setter{jsonType: "array", set: func(n *yaml.Node) error {
+		items := []*yaml.Node{n}
+		if n.Kind == yaml.SequenceNode {
+			items = n.Content
+		}
+		var all []string
+		for _, item := range items {
+			s, err := scalar(item)
+			if err != nil {
+				return fmt.Errorf("has %s; expected a list of strings", kind(item))
+			}
+			all = append(all, strings.Fields(strings.ReplaceAll(s, ",", " "))...)
+		}
+		for _, pattern := range all {
+			if _, err := filepath.Match(pattern, ""); err != nil {
+				return fmt.Errorf("%s is not a name or a pattern such as kata-*", cnierr.Quote(pattern))
+			}
+		}
+		*at = all
+		return nil
 	}}
 }
 

@@ -4,10 +4,18 @@
 package config
 
 import (
+	"cmp"
 	"encoding/json"
 
 	"github.com/weftnet/weft/internal/cni/netconf"
 )
+
+// MultusDir returns the directory of Multus' cache.
+func (c *CNI) MultusDir() string {
+	var dir string
+	_ = json.Unmarshal(c.Conf["cniDir"], &dir) // it is absent or has been validated
+	return cmp.Or(dir, netconf.DefaultCNIDir)
+}
 
 // Namespaces interprets the keys that decide which NADs a pod can have, as weft-cni does. The other
 // fields of the result mean nothing.

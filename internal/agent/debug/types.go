@@ -160,6 +160,16 @@ type Pod struct {
 	// Sandboxes are the pod's records, the newest last.
 	Sandboxes     []Sandbox     `json:"sandboxes"`
 	NetworkStatus NetworkStatus `json:"networkStatus"`
+	// Filters is Sandbox.Filters for a pod without a record, such as one that Multus attached.
+	Filters      []Filter      `json:"filters,omitempty"`
+	PolicyFaults []PolicyFault `json:"policyFaults,omitempty"`
+}
+
+// PolicyFault says why a link is not filtered as its MultiNetworkPolicies ask.
+type PolicyFault struct {
+	Network   string `json:"network,omitempty"` // empty for all
+	Interface string `json:"interface,omitempty"`
+	Message   string `json:"message"`
 }
 
 // Sandbox is one record.

@@ -56,11 +56,12 @@ type View struct {
 	Kubelet   *podresources.Source
 	LinkFault func(s *recordwatch.Sandbox, ifName string) (string, cause.ID)
 
-	IPAM    IPAM // nil if IPAM is disabled
-	Claimed func(podUID string) (devices map[string][]string, driver string)
-	Filters func(*recordwatch.Sandbox) []debug.Filter // nil unless policies are enforced
-	Devices func() []debug.DeviceCount                // nil if the network driver is disabled
-	VMIs    func() (differing, all int)               // nil if VMI reporting is disabled
+	IPAM        IPAM // nil if IPAM is disabled
+	Claimed     func(podUID string) (devices map[string][]string, driver string)
+	Filters     func(*recordwatch.Sandbox) []debug.Filter // nil unless policies are enforced
+	PolicyState func([]debug.Pod)                         // optional; fills in Filters and PolicyFaults
+	Devices     func() []debug.DeviceCount                // nil if the network driver is disabled
+	VMIs        func() (differing, all int)               // nil if VMI reporting is disabled
 }
 
 // IPAM is the agent's address management.
@@ -149,6 +150,9 @@ func (v *View) Pods() []debug.Pod {
 	slices.SortFunc(out, func(a, b debug.Pod) int {
 		return cmp.Or(cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name), cmp.Compare(a.UID, b.UID))
 	})
+	if v.PolicyState != nil {
+		v.PolicyState(out)
+	}
 	return out
 }
 

@@ -4,12 +4,12 @@
 package enforce
 
 import (
+	"cmp"
 	"context"
-	"fmt"
 	"log/slog"
-	"maps"
 	"reflect"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -19,41 +19,48 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/weftnet/weft/internal/cni/hostlink"
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/validate"
 	"github.com/weftnet/weft/internal/kube/client"
+	"github.com/weftnet/weft/internal/kube/informers"
 	"github.com/weftnet/weft/internal/kube/watch"
 	"github.com/weftnet/weft/internal/policy"
-	"github.com/weftnet/weft/internal/wake"
 )
 
-const (
-	// maxWatches is the number of namespaces above which one namespace's rules use a watch of all pods.
-	maxWatches = 32
-	idleTime   = time.Minute
-	peersPage  = 250
-)
-
-// caches holds the policies, the namespaces, and the pods of those namespaces that local pods' rules can match.
+// caches holds the policies, the namespaces, and the pods that local pods' rules can match.
 type caches struct {
-	api        *client.Client
-	log        *slog.Logger
-	wake       func(namespace string)
-	policies   *watch.Cache[*policyObject, policy.Policy]
+	policies   *watch.Cache[*policyObject, storedPolicy]
 	namespaces *watch.Cache[*corev1.Namespace, namespace]
+	peers      *peerWatches
 
-	mu    sync.Mutex
-	peers map[string]*peerWatch // by namespace, or metav1.NamespaceAll
-	ended bool
+	mu        sync.Mutex
+	parsed    map[string]map[*storedPolicy]*policy.Policy // by namespace; only those with local pods
+	labels    map[string]map[string]string                // of all namespaces; nil after a change
+	nodeLocal map[string]bool                             // by NAD
+}
+
+// storedPolicy is a policy as text, which takes a fraction of the memory of a parsed one.
+type storedPolicy struct {
+	policy.Object
+	oversized *policy.Policy // replaces a spec that is too large to be used
+}
+
+func storePolicy(o *policyObject) *storedPolicy {
+	stored := &storedPolicy{}
+	stored.ObjectMeta = metav1.ObjectMeta{Namespace: o.Namespace, Name: o.Name, UID: o.UID}
+	if len(o.Spec) > policy.MaxSpec {
+		stored.oversized = policy.Parse((*policy.Object)(o))
+		return stored
+	}
+	stored.Annotations = map[string]string{policy.ForAnnotation: o.Annotations[policy.ForAnnotation]}
+	stored.Spec = o.Spec
+	return stored
 }
 
 type namespace struct {
 	name   string
 	labels map[string]string
-}
-
-type peerWatch struct {
-	*watch.Cache[*corev1.Pod, policy.Pod]
-	stop  context.CancelFunc
-	users map[string]time.Time // when the rules of each namespace last read it
 }
 
 // onChange returns a watch's callback that ignores updates of fields that are not cached.
@@ -66,18 +73,20 @@ func onChange[T any](f func(types.NamespacedName)) func(types.NamespacedName, *T
 }
 
 func newCaches(api *client.Client, wakeOne func(namespace string), wakeAll func(), log *slog.Logger) *caches {
-	c := &caches{api: api, log: log, wake: wakeOne, peers: map[string]*peerWatch{}}
-	c.policies = watch.New(api, watch.Config[*policyObject, policy.Policy]{
+	c := &caches{peers: newPeerWatches(api, wakeOne, log), parsed: map[string]map[*storedPolicy]*policy.Policy{}, nodeLocal: map[string]bool{}}
+	c.policies = watch.New(api, watch.Config[*policyObject, storedPolicy]{
 		What: "MultiNetworkPolicies", Kind: schema.FromAPIVersionAndKind(policy.APIVersion, policy.Kind), Resource: policy.Resource,
-		Object: &policyObject{}, List: &policyList{},
-		Trim:    func(o *policyObject) *policy.Policy { return policy.Parse((*policy.Object)(o)) },
-		Changed: onChange[policy.Policy](func(name types.NamespacedName) { wakeOne(name.Namespace) }),
+		Object: &policyObject{}, List: &policyList{}, Trim: storePolicy,
+		Changed: onChange[storedPolicy](func(name types.NamespacedName) { wakeOne(name.Namespace) }),
 	}, log)
 	c.namespaces = watch.New(api, watch.Config[*corev1.Namespace, namespace]{
 		What: "namespaces", Kind: corev1.SchemeGroupVersion.WithKind("Namespace"), Resource: "namespaces",
 		Object: &corev1.Namespace{}, List: &corev1.NamespaceList{},
-		Trim:    func(n *corev1.Namespace) *namespace { return &namespace{n.Name, n.Labels} },
-		Changed: onChange[namespace](func(types.NamespacedName) { wakeAll() }),
+		Trim: func(n *corev1.Namespace) *namespace { return &namespace{n.Name, n.Labels} },
+		Changed: onChange[namespace](func(types.NamespacedName) {
+			c.forgetLabels()
+			wakeAll()
+		}),
 	}, log)
 	return c
 }
@@ -87,128 +96,94 @@ func (c *caches) run(ctx context.Context) {
 	group.Go(func() { c.policies.Run(ctx) })
 	c.namespaces.Run(ctx)
 	group.Wait()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.ended = true
-	for _, w := range c.peers {
-		w.stop()
-	}
+	c.peers.end()
 }
 
-// watchPeers returns the watch of a namespace's pods, and starts it if needed. Its changes wake user.
-func (c *caches) watchPeers(namespace, user string) *peerWatch {
+// policiesOf returns the policies of a namespace, sorted by name. They stay parsed until forgetPolicies.
+func (c *caches) policiesOf(namespace string) (all []*policy.Policy) {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.peers[namespace] == nil {
-		c.peers[namespace] = c.startPeers(namespace)
-	}
-	c.peers[namespace].users[user] = time.Now()
-	return c.peers[namespace]
-}
-
-func (c *caches) startPeers(namespace string) *peerWatch {
-	ctx, stop := context.WithCancel(context.Background())
-	w, changed, what := &peerWatch{stop: stop, users: map[string]time.Time{}}, wake.New(), "pods of namespace "+namespace
-	if namespace == metav1.NamespaceAll {
-		what = "pods of all namespaces"
-	}
-	w.Cache = watch.New(c.api, watch.Config[*corev1.Pod, policy.Pod]{
-		What: what, Kind: corev1.SchemeGroupVersion.WithKind("Pod"), Resource: "pods", Object: &corev1.Pod{}, List: &corev1.PodList{},
-		Namespace: namespace, Page: peersPage, Trim: trimPeer,
-		Changed: onChange[policy.Pod](func(types.NamespacedName) { changed.Raise() }),
-	}, c.log)
-	if c.ended {
-		return w
-	}
-	go w.Run(ctx)
-	go func() {
-		for synced := w.Synced(); ; {
-			select {
-			case <-ctx.Done():
-				return
-			case <-synced:
-				synced = nil
-			case <-changed:
-			}
-			c.mu.Lock()
-			users := slices.Collect(maps.Keys(w.users))
-			c.mu.Unlock()
-			for _, user := range users {
-				c.wake(user)
-			}
+	before := c.parsed[namespace]
+	c.mu.Unlock()
+	parsed := map[*storedPolicy]*policy.Policy{}
+	for _, stored := range c.policies.Where(func(p *storedPolicy) bool { return p.Namespace == namespace }) {
+		p := cmp.Or(stored.oversized, before[stored])
+		if p == nil {
+			p = policy.Parse(&stored.Object)
 		}
-	}()
-	return w
-}
-
-// trimPeer returns nil for a pod without addresses, which no rule can match.
-func trimPeer(p *corev1.Pod) *policy.Pod {
-	addresses := policy.Addresses(p)
-	if len(addresses) == 0 {
-		return nil
+		parsed[stored] = p
+		all = append(all, p)
 	}
-	pod := policy.PodOf(p)
-	pod.Addresses = addresses
-	return pod
-}
-
-func (c *caches) stopIdle() {
+	slices.SortFunc(all, func(a, b *policy.Policy) int { return strings.Compare(a.Name, b.Name) })
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for namespace, w := range c.peers {
-		maps.DeleteFunc(w.users, func(_ string, used time.Time) bool { return time.Since(used) > idleTime })
-		if len(w.users) == 0 {
-			w.stop()
-			delete(c.peers, namespace)
+	c.parsed[namespace] = parsed
+	return all
+}
+
+func (c *caches) forgetPolicies(namespace string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.parsed, namespace)
+}
+
+// namespaceLabels returns the labels of all namespaces. Callers must not modify them.
+func (c *caches) namespaceLabels() map[string]map[string]string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.labels == nil {
+		c.labels = map[string]map[string]string{}
+		for _, n := range c.namespaces.All() {
+			c.labels[n.name] = n.labels
 		}
 	}
+	return c.labels
+}
+
+func (c *caches) forgetLabels() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.labels = nil
+}
+
+// noteNetwork records whether a NAD is node-local, and reports whether that has changed. A NAD that is deleted or
+// cannot be parsed stays as it was, like the links of its pods.
+func (c *caches) noteNetwork(nad *informers.NAD) (changed bool) {
+	if nad == nil {
+		return false
+	}
+	network := nad.Namespace + "/" + nad.Name
+	local := validate.NodeLocal(plan.NAD{Config: nad.Config, HostLink: nad.Annotations[hostlink.Annotation]})
+	if local == c.isNodeLocal(network) || validate.Outline(nad.Config).Problem != "" {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.nodeLocal[network] = local
+	return true
+}
+
+func (c *caches) isNodeLocal(network string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.nodeLocal[network]
 }
 
 // view is the cluster as the policies of one namespace see it.
 type view struct {
 	policy.World
-	caches    *caches
-	namespace string
-	created   time.Time
-	pods      map[string][]*policy.Pod // the watches that have been read
-	// incomplete is set when a compilation has read a watch that has no list yet.
-	incomplete error
+	*peerReader
+	created time.Time
 }
 
 func (c *caches) view(namespace string) *view {
-	v := &view{caches: c, namespace: namespace, created: time.Now(), pods: map[string][]*policy.Pod{}}
-	v.Policies = slices.DeleteFunc(c.policies.All(), func(p *policy.Policy) bool { return p.Namespace != namespace })
-	if len(v.Policies) == 0 {
-		return v
-	}
-	v.Pods, v.Namespaces = v.peers, map[string]map[string]string{}
-	for _, n := range c.namespaces.All() {
-		v.Namespaces[n.name] = n.labels
+	v := &view{peerReader: c.peers.reader(namespace), created: time.Now()}
+	v.Policies = c.policiesOf(namespace)
+	if len(v.Policies) > 0 {
+		v.Pods = v.peers
+		v.Namespaces = c.namespaceLabels()
+		v.NodeLocal = c.isNodeLocal
 	}
 	return v
-}
-
-func (v *view) peers(namespaces []string) (all []*policy.Pod) {
-	watches := len(v.pods)
-	for _, namespace := range namespaces {
-		if _, read := v.pods[namespace]; !read {
-			watches++
-		}
-	}
-	if watches > maxWatches {
-		namespaces = []string{metav1.NamespaceAll}
-	}
-	for _, namespace := range namespaces {
-		if _, read := v.pods[namespace]; !read {
-			w := v.caches.watchPeers(namespace, v.namespace)
-			if !wake.Closed(w.Synced()) {
-				v.incomplete = fmt.Errorf("%w: %v", errWaiting, w.SyncError()) //nolint:errorlint // nil if the list has just arrived
-			}
-			v.pods[namespace] = slices.DeleteFunc(w.All(), func(p *policy.Pod) bool { return p == nil })
-		}
-		all = append(all, v.pods[namespace]...)
-	}
-	return all
 }
 
 type policyObject policy.Object

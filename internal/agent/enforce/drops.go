@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/host/filter"
 )
 
@@ -24,6 +25,17 @@ type Filter struct {
 func (e *Enforcer) Filters(s *recordwatch.Sandbox) []Filter {
 	filters, _ := e.readFilters(s)
 	return filters
+}
+
+// UnrecordedFilters is Filters for a pod that has no record.
+func (e *Enforcer) UnrecordedFilters(pod facts.PodRef) []Filter {
+	e.mu.Lock()
+	u := e.unrecorded[pod]
+	e.mu.Unlock()
+	if u == nil {
+		return nil
+	}
+	return e.Filters(u.Sandbox)
 }
 
 func (e *Enforcer) readFilters(s *recordwatch.Sandbox) ([]Filter, error) {
@@ -53,9 +65,9 @@ func (e *Enforcer) Dropped() map[string][2]uint64 {
 	e.counting.Lock()
 	defer e.counting.Unlock()
 	totals := map[string][2]uint64{}
-	for _, s := range e.Records.Sandboxes() {
+	for _, s := range e.sandboxes() {
 		t, now := e.tableOf(s.Key), map[string][2]uint64{}
-		filters, err := e.readFilters(s)
+		filters, err := e.readFilters(s.Sandbox)
 		inherited := t.counted == nil && s.Begun.Before(e.started) // an earlier agent has counted these
 		for _, f := range filters {
 			sum, begun := totals[f.Network]

@@ -8,6 +8,8 @@
 //     Otherwise the pod keeps its rules.
 //   - A namespace occupies at most one worker, and an ADD waits for no other pod.
 //   - A pod that no policy selects gets no table.
+//   - A selected link of a running pod has its filter, or Faults says why not.
+//   - The policies of a namespace are parsed only while it has a pod on the node.
 package enforce
 
 import (
@@ -24,6 +26,7 @@ import (
 	"k8s.io/client-go/util/workqueue"
 
 	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/kube/informers"
 	"github.com/weftnet/weft/internal/policy"
@@ -55,6 +58,11 @@ type Options struct {
 	Records *recordwatch.Observer
 	// Claimed returns the claimed links of a sandbox that belong to a network.
 	Claimed func(*recordwatch.Sandbox) ([]Link, error)
+	// ResultsDir and MultusDir are the CNI caches of the runtime and of Multus. They describe pods without a record.
+	ResultsDir, MultusDir string
+	// SandboxedRuntimes are patterns for the RuntimeClasses whose pods cannot be filtered.
+	SandboxedRuntimes []string
+	Ledger            Ledger
 }
 
 // Enforcer writes the filters. It is safe for concurrent use.
@@ -66,8 +74,9 @@ type Enforcer struct {
 	started time.Time
 	round   atomic.Int64 // counts checkEvery
 
-	mu     sync.Mutex
-	tables map[journal.Key]*table
+	mu         sync.Mutex
+	tables     map[journal.Key]*table
+	unrecorded map[facts.PodRef]*unrecorded
 
 	counting sync.Mutex // guards totals and each table's counted
 	totals   map[string][2]uint64
@@ -75,10 +84,15 @@ type Enforcer struct {
 
 // New returns an Enforcer without contacting the API server. Call it before the cluster and the records run.
 func New(o Options, log *slog.Logger) *Enforcer {
-	e := &Enforcer{Options: o, log: log, started: time.Now(), tables: map[journal.Key]*table{}}
+	e := &Enforcer{Options: o, log: log, started: time.Now(), tables: map[journal.Key]*table{}, unrecorded: map[facts.PodRef]*unrecorded{}}
 	e.queue = workqueue.NewTypedRateLimitingQueue(workqueue.NewTypedItemExponentialFailureRateLimiter[string](5*batchTime, checkEvery))
 	e.caches = newCaches(o.Cluster.API(), e.wake, e.wakeAll, log)
 	o.Cluster.NotifyPods(func(pod informers.Ref) { e.wake(pod.Namespace) })
+	o.Cluster.NotifyNADs(func(_, _ string, nad *informers.NAD) {
+		if changed := e.caches.noteNetwork(nad); changed {
+			e.wakeAll()
+		}
+	})
 	o.Records.Notify(func(uid string) {
 		for _, s := range o.Records.ByPod(uid) {
 			if s.Finished { // an ADD in progress calls Ensure
@@ -93,7 +107,7 @@ func (e *Enforcer) wake(namespace string) { e.queue.AddAfter(namespace, batchTim
 
 func (e *Enforcer) wakeAll() {
 	woken := map[string]bool{}
-	for _, s := range e.Records.Sandboxes() {
+	for _, s := range e.sandboxes() {
 		if !woken[s.PodNamespace] {
 			woken[s.PodNamespace] = true
 			e.wake(s.PodNamespace)
@@ -120,7 +134,8 @@ func (e *Enforcer) Run(ctx context.Context) error {
 	for e.wakeAll(); wake.Pause(ctx, checkEvery); e.wakeAll() {
 		e.round.Add(1)
 		e.forgetEnded()
-		e.caches.stopIdle()
+		e.Ledger.prune()
+		e.caches.peers.stopIdle()
 	}
 	return nil
 }
@@ -151,19 +166,24 @@ func (e *Enforcer) work() {
 
 // updateNamespace updates the filters of a namespace's pods, and reports whether none needs a retry.
 func (e *Enforcer) updateNamespace(namespace string) (done bool) {
-	v, done := e.caches.view(namespace), true
-	for _, s := range e.Records.Sandboxes() {
+	pods := slices.DeleteFunc(e.Cluster.Pods(), func(p *informers.Pod) bool { return p.Namespace != namespace || p.HostNetwork })
+	if len(pods) == 0 {
+		e.findUnrecorded(namespace, nil, false)
+		e.caches.forgetPolicies(namespace)
+		return true // a pod's arrival in the cache wakes the namespace
+	}
+	v := e.caches.view(namespace)
+	e.findUnrecorded(namespace, pods, len(v.Policies) > 0)
+	done = true
+	for _, s := range e.sandboxes() {
 		if s.PodNamespace != namespace || e.queue.ShuttingDown() {
 			continue
 		}
-		switch err := e.update(v, s.Key); {
-		case err == nil, errors.Is(err, errNoPod): // the pod's arrival in the cache wakes the namespace
-		case errors.Is(err, errWaiting):
+		err := e.update(v, s.Key)
+		if err != nil && !errors.Is(err, errNoPod) && !errors.Is(err, errUnfiltered) {
 			done = false
-		default:
-			done = done && errors.Is(err, errUnfiltered)
-			e.reportFailure(s.Key, err)
 		}
+		e.report(s)
 	}
 	return done
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/results"
 	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/kube/informers"
 )
 
 // Link is a pod's link on a network.
@@ -81,7 +82,19 @@ func resultNames(a *record.Attachment) (names []string) {
 const maxLinkName = 15
 
 // errUnfiltered means that a link's packets do not pass the pod's nftables.
-var errUnfiltered = errors.New("its traffic bypasses the pod's kernel, as with VFIO, macvtap and userspace networks; exclude the pod or the network from the policy")
+var errUnfiltered = errors.New("its traffic bypasses the pod's kernel")
+
+// unfilterable returns an errUnfiltered if a filter can have no effect on a link.
+func (e *Enforcer) unfilterable(s sandbox, pod *informers.Pod, l link) error {
+	const remedy = "exclude the pod or the network from the policy"
+	switch {
+	case pod.Policy.RunsIn(e.SandboxedRuntimes):
+		return fmt.Errorf("%w, because RuntimeClass %s is listed in policy.sandboxedRuntimeClasses; %s", errUnfiltered, pod.Policy.RuntimeClass, remedy)
+	case bypasses(s.Sandbox, l.attachment):
+		return fmt.Errorf("%w, as with VFIO, macvtap and userspace networks; %s", errUnfiltered, remedy)
+	}
+	return nil
+}
 
 // bypasses reports whether a finished attachment has no link that a filter can see.
 func bypasses(s *recordwatch.Sandbox, a *record.Attachment) bool {
@@ -103,14 +116,19 @@ func bypasses(s *recordwatch.Sandbox, a *record.Attachment) bool {
 	})
 }
 
+func netnsOf(s *recordwatch.Sandbox) kernel.Namespace {
+	ns := kernel.Namespace{Path: s.Body.Sandbox.Netns}
+	var device uint64
+	_, _ = fmt.Sscanf(s.Body.NetnsID, "%d:%d", &device, &ns.ID) // 0 is not checked
+	return ns
+}
+
 // openNetns opens a sandbox's network namespace, unless its path has been reused.
 func openNetns(s *recordwatch.Sandbox) (*kernel.Netns, error) {
-	ns, device := kernel.Namespace{Path: s.Body.Sandbox.Netns}, uint64(0)
-	if ns.Path == "" { // which would mean the host's
+	if s.Body.Sandbox.Netns == "" { // which would mean the host's
 		return nil, errors.New("the sandbox has no network namespace")
 	}
-	_, _ = fmt.Sscanf(s.Body.NetnsID, "%d:%d", &device, &ns.ID) // 0 is not checked
-	n, err := ns.Open()
+	n, err := netnsOf(s).Open()
 	if err != nil {
 		return nil, fmt.Errorf("%w; the agent needs the Helm value policy.enabled, and directories.netns if the runtime does not use /var/run/netns", err)
 	}

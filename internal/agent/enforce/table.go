@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"hash/maphash"
 	"maps"
+	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -37,10 +39,11 @@ type table struct {
 	hash       maphash.Hash
 	generation uint32 // of nftables after the write
 	round      int64  // when the generation was last compared
-	failing    bool   // an error was logged since the write
 
 	filters atomic.Pointer[[]Filter] // without their counts
-	counted map[string][2]uint64     // by link; what totals includes
+	faults  atomic.Pointer[faults]
+	logged  atomic.Bool          // the current faults are in the log
+	counted map[string][2]uint64 // by link; what totals includes
 }
 
 func (e *Enforcer) tableOf(key journal.Key) *table {
@@ -55,27 +58,31 @@ func (e *Enforcer) tableOf(key journal.Key) *table {
 
 func (e *Enforcer) forgetEnded() {
 	e.mu.Lock()
-	defer e.mu.Unlock()
-	maps.DeleteFunc(e.tables, func(key journal.Key, _ *table) bool {
-		_, exists := e.Records.Sandbox(key)
-		return !exists
-	})
+	keys := slices.Collect(maps.Keys(e.tables))
+	e.mu.Unlock()
+	for _, key := range keys {
+		if _, exists := e.sandbox(key); !exists {
+			e.mu.Lock()
+			delete(e.tables, key)
+			e.mu.Unlock()
+		}
+	}
 }
 
-// running returns a record and its pod. Both are nil if the sandbox has ended or is being removed.
-func (e *Enforcer) running(key journal.Key) (*recordwatch.Sandbox, *informers.Pod, error) {
-	s, exists := e.Records.Sandbox(key)
+// running returns a sandbox and its pod. The pod is nil if the sandbox has ended or is being removed.
+func (e *Enforcer) running(key journal.Key) (sandbox, *informers.Pod, error) {
+	s, exists := e.sandbox(key)
 	if !exists || s.Dead || s.Undoing {
-		return nil, nil, nil
+		return s, nil, nil
 	}
 	pod, known := e.Cluster.Pod(s.PodNamespace, s.PodName)
 	if !known || !cached.PlanPod(pod).Is(s.PodUID) {
-		return nil, nil, errNoPod
+		return s, nil, errNoPod
 	}
 	return s, pod, nil
 }
 
-// update compiles the filter of a sandbox, and writes it if it differs.
+// update compiles the filter of a sandbox, and writes it if it differs. The error is its first fault, if it has one.
 func (e *Enforcer) update(v *view, key journal.Key) error {
 	t := e.tableOf(key)
 	t.mu.Lock()
@@ -84,27 +91,67 @@ func (e *Enforcer) update(v *view, key journal.Key) error {
 		v = e.caches.view(v.namespace)
 	}
 	s, pod, err := e.running(key)
-	if s == nil {
+	if pod == nil {
 		return err
 	}
-	links, err := e.linksOf(s)
+	links, err := e.linksOf(s.Sandbox)
 	if err != nil || len(links) == 0 && t.digest == 0 && !s.Body.Plugged {
+		t.setFaults(nil)
 		return err
 	}
-	want, filters, unfiltered := e.compile(v, s, pod, links)
-	if t.compiled = time.Now(); v.incomplete != nil && len(want) > 0 {
-		return v.incomplete
+	want, filters, found := e.compile(v, s, pod, links)
+	t.compiled = time.Now()
+	if len(want) > 0 {
+		err = cmp.Or(s.notFound, v.incomplete)
 	}
-	// A pod that never had a filter must not fail for a kernel without nftables.
-	if err := t.write(s, want, e.round.Load()); err != nil && len(want)+len(*t.filters.Load()) > 0 {
-		return err
+	if err == nil {
+		err = e.install(t, s, pod, want)
 	}
-	t.filters.Store(&filters)
-	return unfiltered
+	if err == nil {
+		t.filters.Store(&filters)
+	} else {
+		found = append(found, failedLinks(pod, filters, *t.filters.Load(), err)...)
+	}
+	t.setFaults(found)
+	if len(found) > 0 {
+		return found[0]
+	}
+	return nil
 }
 
-// compile returns the filters of the selected links, and an error if one of them can have no effect.
-func (e *Enforcer) compile(v *view, s *recordwatch.Sandbox, pod *informers.Pod, links []link) (want []filter.Link, filters []Filter, unfiltered error) {
+// failedLinks returns a fault for each link that should have a filter, or else for each that had one. So a pod
+// that never had a filter does not fail for a kernel without nftables.
+func failedLinks(pod *informers.Pod, wanted, had []Filter, err error) (all []Fault) {
+	for _, f := range wanted {
+		all = append(all, Fault{pod.Ref(), f.Link, f.Policies[0], err})
+	}
+	if len(wanted) > 0 {
+		return all
+	}
+	for _, f := range had {
+		all = append(all, Fault{Pod: pod.Ref(), Link: f.Link, Why: err})
+	}
+	return all
+}
+
+// install writes the filters, and lists their namespace in the ledger first.
+func (e *Enforcer) install(t *table, s sandbox, pod *informers.Pod, want []filter.Link) error {
+	if len(want) > 0 && len(*t.filters.Load()) == 0 {
+		if err := e.Ledger.add(s.Key, ledgerEntry{Pod: pod.Ref(), Netns: netnsOf(s.Sandbox)}); err != nil {
+			e.log.Warn("cannot note the pod's filter, so turning policies off will not remove it", "pod", pod.Namespace+"/"+pod.Name, "error", err)
+		}
+	}
+	if err := t.write(s.Sandbox, want, e.round.Load()); err != nil {
+		return err
+	}
+	if len(want) == 0 {
+		_ = os.Remove(e.Ledger.fileOf(s.Key)) // most pods have none
+	}
+	return nil
+}
+
+// compile returns the filters of the selected links, and a fault for each that can have no effect.
+func (e *Enforcer) compile(v *view, s sandbox, pod *informers.Pod, links []link) (want []filter.Link, filters []Filter, unfiltered []Fault) {
 	for _, l := range links {
 		c := v.Compile(pod.Policy, l.networks...)
 		if len(c.Policies) == 0 {
@@ -122,10 +169,11 @@ func (e *Enforcer) compile(v *view, s *recordwatch.Sandbox, pod *informers.Pod, 
 			e.Cluster.Event(pod.Ref(), corev1.EventTypeWarning, ReasonInvalid, fmt.Sprintf("network %s, interface %s: rule %s and those after it: %s",
 				f.Network, f.Name, excess, policy.ExcessText()), cause.Detail{Network: f.Network, Interface: f.Name})
 		}
-		if unfiltered == nil && bypasses(s, l.attachment) {
-			unfiltered = fmt.Errorf("network %s, interface %s: %s selects it, but %w", f.Network, f.Name, c.Policies[0].Object(), errUnfiltered)
+		if why := e.unfilterable(s, pod, l); why != nil {
+			unfiltered = append(unfiltered, Fault{pod.Ref(), f.Link, f.Policies[0], why})
 		}
-		want, filters = append(want, filter.Link{Name: f.Name, Bridged: f.bridged, Sides: c.Sides}), append(filters, f)
+		want = append(want, filter.Link{Name: f.Name, Bridged: f.bridged, Sides: c.Sides})
+		filters = append(filters, f)
 	}
 	return want, filters, unfiltered
 }
@@ -141,7 +189,8 @@ func (t *table) write(s *recordwatch.Sandbox, want []filter.Link, round int64) e
 		return err
 	}
 	defer ns.Close()
-	if t.round = round; digest == t.digest {
+	t.round = round
+	if digest == t.digest {
 		if generation, err := ns.FilterGeneration(); err == nil && generation == t.generation {
 			return nil
 		}
@@ -150,7 +199,7 @@ func (t *table) write(s *recordwatch.Sandbox, want []filter.Link, round int64) e
 	if t.generation, err = ns.SetFilters(want); err != nil {
 		return err
 	}
-	t.digest, t.failing = digest, false
+	t.digest = digest
 	return nil
 }
 
@@ -158,6 +207,7 @@ func (t *table) digestOf(s *recordwatch.Sandbox, links []filter.Link) uint64 {
 	h := &t.hash
 	h.Reset()
 	maphash.WriteComparable(h, s.Begun.UnixNano()) // another ADD can have the same key
+	maphash.WriteComparable(h, s.Body.NetnsID)
 	for _, l := range links {
 		maphash.WriteComparable(h, [...]string{l.Name, l.Bridged})
 		for _, side := range l.Sides {
@@ -185,21 +235,5 @@ func (e *Enforcer) reportFaults(p *policy.Policy) {
 			e.Cluster.Events().Record(rest.Event{About: about, Type: corev1.EventTypeWarning, Reason: ReasonInvalid, Message: f.Field + ": " + f.Text})
 			return
 		}
-	}
-}
-
-// reportFailure reports that a pod that is meant to run keeps outdated rules, or has none.
-func (e *Enforcer) reportFailure(key journal.Key, failure error) {
-	s, pod, _ := e.running(key)
-	if s == nil || !s.Finished || pod.Terminal || pod.Deleting {
-		return
-	}
-	e.Cluster.Event(pod.Ref(), corev1.EventTypeWarning, ReasonNotEnforced, failure.Error(), cause.Detail{Cause: cause.PolicyNotEnforced})
-	t := e.tableOf(key)
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if !t.failing {
-		t.failing = true
-		e.log.Warn("cannot enforce the pod's policies", "pod", pod.Namespace+"/"+pod.Name, "error", failure)
 	}
 }

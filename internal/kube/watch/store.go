@@ -52,6 +52,18 @@ func (c *Cache[O, T]) All() []*T {
 	return rows
 }
 
+// Where returns the rows that are not nil and for which keep holds, in no order. keep must not call the Cache.
+func (c *Cache[O, T]) Where(keep func(*T) bool) (rows []*T) {
+	c.store.mu.RLock()
+	defer c.store.mu.RUnlock()
+	for _, e := range c.store.entries {
+		if e.row != nil && keep(e.row) {
+			rows = append(rows, e.row)
+		}
+	}
+	return rows
+}
+
 // Refresh stores the response to a request if it is newer than the cached object. It never restores a
 // deleted object.
 func (c *Cache[O, T]) Refresh(o O) { c.store.put(o, true) }

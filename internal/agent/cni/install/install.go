@@ -41,6 +41,8 @@ type Options struct {
 	IPAM bool
 	// Force makes Uninstall detach the pods that are still attached.
 	Force bool
+	// RemoveFilters, if set, removes the rules of network policies from running pods, and describes each failure.
+	RemoveFilters func() []string
 }
 
 func (o Options) withDefaults() (Options, error) {

@@ -51,6 +51,7 @@ func Uninstall(ctx context.Context, o Options, progress io.Writer) error {
 	if err != nil {
 		return errors.Join(err, u.restoreConfs())
 	}
+	u.removeFilters() // of pods that Multus attached
 	return u.remove(u.ipamPlugin(), u.plugin())
 }
 
@@ -88,6 +89,15 @@ type published struct {
 }
 
 func (u *uninstall) logf(format string, args ...any) { fmt.Fprintf(u.out, format+"\n", args...) }
+
+func (u *uninstall) removeFilters() {
+	if u.RemoveFilters == nil {
+		return
+	}
+	for _, failure := range u.RemoveFilters() {
+		u.logf("%s", failure)
+	}
+}
 
 func (u *uninstall) confPath(name string) string { return filepath.Join(u.ConfDir, name) }
 

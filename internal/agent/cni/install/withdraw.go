@@ -77,6 +77,7 @@ func (w *Withdrawal) Run(ctx context.Context, progress io.Writer) error {
 	if err := u.withdrawConfs(); err != nil {
 		return err
 	}
+	u.removeFilters()
 	// Keep checking after the last record is gone: an ADD may still be in flight.
 	for {
 		pending, err := w.releaseAll(ctx, u)

@@ -1,0 +1,85 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package enforce
+
+import (
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"testing"
+
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
+	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/internal/kube/informers"
+	"github.com/weftnet/weft/internal/kube/kubetest"
+	"github.com/weftnet/weft/internal/wake"
+)
+
+// newIdleEnforcer returns an Enforcer whose caches run, but whose workers do not.
+func newIdleEnforcer(t *testing.T, server *kubetest.Server) *Enforcer {
+	t.Helper()
+	log := slog.New(slog.DiscardHandler)
+	cluster, err := informers.New(informers.Config{NodeName: "n1", Kubeconfig: server.Kubeconfig(nil), Policies: true}, log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	e := New(Options{Cluster: cluster, Records: recordwatch.New(t.TempDir(), log), Ledger: LedgerIn(t.TempDir())}, log)
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	t.Cleanup(e.queue.ShutDown)
+	running.Go(func() { cluster.Run(t.Context()) })
+	running.Go(func() { e.caches.run(t.Context()) })
+	eventually.True(t, "the caches", func() bool { return wake.Closed(cluster.Synced()) && wake.Closed(e.caches.policies.Synced()) })
+	return e
+}
+
+func TestPoliciesAreParsedOnlyWhileTheirNamespaceHasALocalPod(t *testing.T) {
+	server := kubetest.New(t)
+	server.Apply(`{kind: MultiNetworkPolicy, metadata: {name: p, namespace: here}, spec: {}}
+---
+{kind: MultiNetworkPolicy, metadata: {name: p, namespace: elsewhere}, spec: {}}
+---
+{kind: Pod, metadata: {name: a, namespace: here}, spec: {nodeName: n1}}
+---
+{kind: Pod, metadata: {name: a, namespace: elsewhere}, spec: {nodeName: n2}}`)
+	e := newIdleEnforcer(t, server)
+	e.updateNamespace("here")
+	e.updateNamespace("elsewhere")
+	if len(e.caches.parsed) != 1 || len(e.caches.parsed["here"]) != 1 {
+		t.Errorf("got %v, want only the policy of the namespace with a local pod", e.caches.parsed)
+	}
+	server.Delete("pods", "here", "a")
+	eventually.True(t, "the parsed policy to be dropped", func() bool { return e.updateNamespace("here") && len(e.caches.parsed) == 0 })
+}
+
+func TestWatchesOfPeersAreBounded(t *testing.T) {
+	app := func(i int) labels.Selector { return labels.SelectorFromSet(labels.Set{"app": fmt.Sprint("a", i)}) }
+	for name, c := range map[string]struct {
+		ask  func(r *peerReader, i int)
+		most int
+		wide podQuery
+	}{
+		"many selectors":  {func(r *peerReader, i int) { r.peers([]string{"own"}, app(i)) }, maxWatches + 1, podQuery{"own", ""}},
+		"many namespaces": {func(r *peerReader, i int) { r.peers([]string{fmt.Sprint("n", i)}, app(0)) }, maxWatches + 1, podQuery{"", "app=a0"}},
+		"many of both":    {func(r *peerReader, i int) { r.peers([]string{fmt.Sprint("n", i)}, app(i)) }, 2*maxWatches + 1, podQuery{}},
+		"a long selector": {func(r *peerReader, _ int) {
+			r.peers([]string{"own"}, labels.SelectorFromValidatedSet(labels.Set{"app": strings.Repeat("a", maxSelector)}))
+		}, 1, podQuery{"own", ""}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			peers := newIdleEnforcer(t, kubetest.New(t)).caches.peers
+			peers.end() // no request is needed
+			r := peers.reader("own")
+			for i := range 200 {
+				c.ask(r, i)
+			}
+			if len(peers.watches) > c.most || peers.watches[c.wide] == nil {
+				t.Errorf("got %d watches, want at most %d, including one of the %s", len(peers.watches), c.most, c.wide)
+			}
+		})
+	}
+}

@@ -1,0 +1,220 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package enforce
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/weftnet/weft/internal/cni/netstatus"
+	"github.com/weftnet/weft/internal/kube/client"
+	"github.com/weftnet/weft/internal/kube/watch"
+	"github.com/weftnet/weft/internal/policy"
+	"github.com/weftnet/weft/internal/wake"
+)
+
+const (
+	// maxWatches is the number of watches above which one namespace's rules use wider ones.
+	maxWatches = 32
+	// fewNamespaces is the number of namespaces above which a selector gets one watch of the whole cluster.
+	fewNamespaces = 4
+	// maxSelector keeps a watch's URL within what proxies accept. The agent applies a longer selector itself.
+	maxSelector = 1024
+	idleTime    = time.Minute
+	peersPage   = 250
+)
+
+// podQuery says which pods a watch has. Either field is empty for all.
+type podQuery struct{ namespace, selector string }
+
+func (q podQuery) String() string {
+	what := "pods of namespace " + q.namespace
+	if q.namespace == metav1.NamespaceAll {
+		what = "pods of all namespaces"
+	}
+	if q.selector != "" {
+		what += " with the labels " + q.selector
+	}
+	return what
+}
+
+// peerWatches holds the watches of the pods that rules can match. They start when a rule needs them.
+type peerWatches struct {
+	api  *client.Client
+	log  *slog.Logger
+	wake func(namespace string)
+
+	mu      sync.Mutex
+	watches map[podQuery]*peerWatch
+	ended   bool
+}
+
+type peerWatch struct {
+	*watch.Cache[*corev1.Pod, policy.Pod]
+	stop  context.CancelFunc
+	users map[string]time.Time // when the rules of each namespace last read it
+}
+
+func newPeerWatches(api *client.Client, wakeOne func(namespace string), log *slog.Logger) *peerWatches {
+	return &peerWatches{api: api, log: log, wake: wakeOne, watches: map[podQuery]*peerWatch{}}
+}
+
+// use returns a watch, and starts it if needed. Its changes wake the namespace user.
+func (p *peerWatches) use(q podQuery, user string) *peerWatch {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.watches[q] == nil {
+		p.watches[q] = p.start(q)
+	}
+	p.watches[q].users[user] = time.Now()
+	return p.watches[q]
+}
+
+func (p *peerWatches) start(q podQuery) *peerWatch {
+	ctx, stop := context.WithCancel(context.Background())
+	w := &peerWatch{stop: stop, users: map[string]time.Time{}}
+	changed := wake.New()
+	w.Cache = watch.New(p.api, watch.Config[*corev1.Pod, policy.Pod]{
+		What: q.String(), Kind: corev1.SchemeGroupVersion.WithKind("Pod"), Resource: "pods", Object: &corev1.Pod{}, List: &corev1.PodList{},
+		Namespace: q.namespace, Labels: q.selector, Page: peersPage, Trim: trimPeer,
+		Changed: onChange[policy.Pod](func(types.NamespacedName) { changed.Raise() }),
+	}, p.log)
+	if p.ended {
+		return w
+	}
+	go w.Run(ctx)
+	go func() {
+		for synced := w.Synced(); ; {
+			select {
+			case <-ctx.Done():
+				return
+			case <-synced:
+				synced = nil
+			case <-changed:
+			}
+			p.mu.Lock()
+			users := slices.Collect(maps.Keys(w.users))
+			p.mu.Unlock()
+			for _, user := range users {
+				p.wake(user)
+			}
+		}
+	}()
+	return w
+}
+
+// trimPeer returns nil for a pod without addresses, which no rule can match.
+func trimPeer(p *corev1.Pod) *policy.Pod {
+	addresses := netstatus.Addresses(p.Annotations)
+	if len(addresses) == 0 || !policy.IsPeer(p) {
+		return nil
+	}
+	pod := policy.PodOf(p)
+	pod.Addresses = addresses
+	return pod
+}
+
+func (p *peerWatches) stopIdle() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for q, w := range p.watches {
+		maps.DeleteFunc(w.users, func(_ string, used time.Time) bool { return time.Since(used) > idleTime })
+		if len(w.users) == 0 {
+			w.stop()
+			delete(p.watches, q)
+		}
+	}
+}
+
+func (p *peerWatches) end() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.ended = true
+	for _, w := range p.watches {
+		w.stop()
+	}
+}
+
+// peerReader reads the peers for one view of a namespace, and bounds the watches that it starts.
+type peerReader struct {
+	watches   *peerWatches
+	namespace string
+	read      map[string]map[string][]*policy.Pod // by the query's namespace and selector
+	count     int                                 // of the queries in read
+	// incomplete is set once it has read a watch that has no list yet.
+	incomplete error
+}
+
+func (p *peerWatches) reader(namespace string) *peerReader {
+	return &peerReader{watches: p, namespace: namespace, read: map[string]map[string][]*policy.Pod{}}
+}
+
+// peers implements policy.World.Pods.
+func (r *peerReader) peers(namespaces []string, pods labels.Selector) (all []*policy.Pod) {
+	selector := pods.String()
+	if len(selector) > maxSelector {
+		selector = ""
+	}
+	if r.tooMany(namespaces, selector) {
+		namespaces = []string{metav1.NamespaceAll}
+	}
+	for _, namespace := range namespaces {
+		q := podQuery{namespace, selector}
+		if !r.has(q) && len(r.read[namespace]) >= maxWatches {
+			q.selector = ""
+		}
+		all = append(all, r.podsOf(q)...)
+	}
+	return all
+}
+
+// tooMany reports whether one watch of all namespaces should replace one of each.
+func (r *peerReader) tooMany(namespaces []string, selector string) bool {
+	if selector != "" && len(namespaces) > fewNamespaces {
+		return true
+	}
+	added := 0
+	for _, namespace := range namespaces {
+		if namespace != r.namespace && !r.has(podQuery{namespace, selector}) {
+			added++
+		}
+	}
+	return added > 0 && r.count+added > maxWatches
+}
+
+func (r *peerReader) has(q podQuery) bool {
+	_, read := r.read[q.namespace][q.selector]
+	return read
+}
+
+func (r *peerReader) podsOf(q podQuery) []*policy.Pod {
+	if r.has(q) {
+		return r.read[q.namespace][q.selector]
+	}
+	w := r.watches.use(q, r.namespace)
+	if !wake.Closed(w.Synced()) {
+		r.incomplete = fmt.Errorf("%w: %w", errWaiting, cmp.Or(w.SyncError(), errListed))
+	}
+	pods := w.Where(func(*policy.Pod) bool { return true })
+	if r.read[q.namespace] == nil {
+		r.read[q.namespace] = map[string][]*policy.Pod{}
+	}
+	r.read[q.namespace][q.selector] = pods
+	r.count++
+	return pods
+}
+
+var errListed = errors.New("the list of peers has only just arrived")
