@@ -6,6 +6,7 @@ package doctor
 import (
 	"context"
 	"encoding/json"
+	"maps"
 	"slices"
 	"strings"
 
@@ -19,29 +20,59 @@ import (
 
 const policyCheck = "policies"
 
-// checkPolicies returns the MultiNetworkPolicies, and warns if agents do not enforce them.
+// checkPolicies returns the MultiNetworkPolicies, and reports where they are not enforced.
 func (d *clusterDoctor) checkPolicies(ctx context.Context) []rest.Object {
 	all, err := d.api.List(ctx, rest.Policies(), "")
 	if err != nil && !cluster.NotServed(err) {
 		d.skip("MultiNetworkPolicies: %v", err)
 	}
-	var open []string
-	for node, agent := range d.agents {
-		if agent.Report != nil && !agent.Report.Policy {
-			open = append(open, node)
-		}
-	}
-	switch slices.Sort(open); {
-	case len(d.agents) == 0 || !slices.ContainsFunc(all, d.needsEnforcer):
-	case len(open) == 0:
-		d.ok(policyCheck, "the agents enforce the MultiNetworkPolicies")
-	case slices.ContainsFunc(open, func(node string) bool { return isOn(d.agents[node], policyVariable) }): // checkVersions reports it
-	case d.otherEnforcer != "":
-		d.info(policyCheck, "%s enforces the MultiNetworkPolicies; the Helm value policy.enabled replaces it", d.otherEnforcer)
-	default:
-		d.add(ResultWarn, policyCheck, "nothing enforces the MultiNetworkPolicies on "+output.Some(open), "set the Helm value policy.enabled=true")
+	filtered := d.checkUnenforced()
+	if len(d.agents) > 0 && slices.ContainsFunc(all, d.needsEnforcer) {
+		d.checkEnforcers(filtered)
 	}
 	return all
+}
+
+// checkUnenforced reports the pods that are not filtered as their policies ask, and returns whether there are none.
+func (d *clusterDoctor) checkUnenforced() (none bool) {
+	none = true
+	for _, node := range slices.Sorted(maps.Keys(d.agents)) {
+		if d.agents[node].Report == nil {
+			continue
+		}
+		for _, u := range d.agents[node].Report.Unenforced {
+			none = false
+			d.addAt(ResultFault, policyCheck, "node "+node, "", "policies are not enforced as written for "+output.Some(u.Pods)+": "+u.String(),
+				"follow the advice in the message; weft explain pod checks one pod")
+		}
+	}
+	return none
+}
+
+// checkEnforcers says that policies are enforced only if every node's agent confirms it.
+func (d *clusterDoctor) checkEnforcers(filtered bool) {
+	var off, unknown []string
+	for _, node := range d.nodes {
+		switch agent := d.agents[node.Name]; {
+		case agent != nil && agent.Report != nil && !agent.Report.Policy:
+			off = append(off, node.Name)
+		case agent.PolicyDoubt() != "":
+			unknown = append(unknown, node.Name)
+		}
+	}
+	switch {
+	case slices.ContainsFunc(off, func(node string) bool { return isOn(d.agents[node], policyVariable) }): // checkVersions reports it
+	case len(off) > 0 && d.otherEnforcer != "":
+		d.info(policyCheck, "%s enforces the MultiNetworkPolicies; the Helm value policy.enabled replaces it", d.otherEnforcer)
+	case len(off) > 0:
+		d.add(ResultWarn, policyCheck, "nothing enforces the MultiNetworkPolicies on "+output.Some(off), "set the Helm value policy.enabled=true")
+	case len(unknown) == 0 && filtered:
+		d.ok(policyCheck, "the agents enforce the MultiNetworkPolicies")
+	}
+	if len(unknown) > 0 {
+		d.add(ResultWarn, policyCheck, "no agent confirms that the MultiNetworkPolicies are enforced on "+output.Some(unknown),
+			"make the agents there ready, and upgrade those of 0.4.0 or older")
+	}
 }
 
 // needsEnforcer reports whether a policy names a NAD whose plugins do not enforce it.

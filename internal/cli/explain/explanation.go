@@ -95,6 +95,7 @@ func (ex *examination) nameMaster(ctx context.Context, api *rest.Client) {
 // checkRunning looks for reasons why the interfaces of a running pod do not work.
 func (ex *examination) checkRunning(ctx context.Context, api *rest.Client, planned *lint.Explanation) {
 	ex.checkUnrequested()
+	ex.checkPolicies(ctx)
 	ex.checkDevices(ctx, api)
 	ex.readNADs(ctx, api)
 	if len(planned.Pods) > 0 && ex.addressless() {
@@ -125,6 +126,9 @@ func FromAgent(ctx context.Context, agent *debug.Client, namespace, name, binDir
 			return combine(planned, onNode(planned, s)), nil
 		}
 	}
+	if len(pod.PolicyFaults)+len(pod.Filters) > 0 { // it runs without a record
+		return combine(planned, onNode(planned, debug.Sandbox{})), nil
+	}
 	top, err := agent.Top(ctx)
 	if err != nil {
 		planned.Unseen = append(planned.Unseen, "the pod's recent errors, which the agent did not provide")
@@ -153,6 +157,7 @@ func onNode(planned *lint.Explanation, s debug.Sandbox) *Diagnosis {
 			d.fail(newFailure(cmp.Or(a.Cause, earlierFaultCause(a.Fault)), "network "+a.Network+", interface "+a.Interface+": "+a.Fault))
 		}
 	}
+	d.addPolicyFaults(pod.PolicyFaults)
 	if addressless {
 		d.checkAddressless(pod.Warnings)
 	}

@@ -50,6 +50,8 @@ type PodPlan struct {
 	// The pod's state on its node, if the agent was queried.
 	Sandboxes     []debug.Sandbox      `json:"sandboxes,omitempty"`
 	NetworkStatus *debug.NetworkStatus `json:"networkStatus,omitempty"`
+	Filters       []debug.Filter       `json:"filters,omitempty"` // of a pod without Sandboxes
+	PolicyFaults  []debug.PolicyFault  `json:"policyFaults,omitempty"`
 
 	rows [][]string // the sandboxes as a table
 }

@@ -47,11 +47,7 @@ func (e *Explanation) WriteTable(w io.Writer) error {
 	for _, pod := range e.Pods {
 		p.Line("%s", strings.TrimRight(fmt.Sprintf("pod %s/%s  %s", pod.Namespace, pod.Name, pod.Source), " "))
 		p.Table(pod.rows)
-		for _, s := range pod.Sandboxes {
-			for _, f := range s.Filters {
-				p.Line("  %s is filtered by %s; packets dropped: %d ingress, %d egress", f.Interface, strings.Join(f.Policies, ", "), f.DroppedIngress, f.DroppedEgress)
-			}
-		}
+		pod.writeFilters(&p)
 		writeDecisions(&p, "  ", pod.Decisions)
 		for i, a := range pod.Attachments {
 			plugins := "none"

@@ -26,6 +26,9 @@ type End struct {
 	// Verdict is nil for an address that is not a pod's.
 	Verdict *policy.Verdict `json:"verdict,omitempty"`
 
+	// NotEnforced says why the pod's link does not have the filter that Verdict assumes.
+	NotEnforced string `json:"notEnforced,omitempty"`
+
 	judged netip.Addr // Address, or a substitute
 }
 
@@ -41,6 +44,8 @@ type Path struct {
 	Allowed bool `json:"allowed"`
 	From    End  `json:"from"`
 	To      End  `json:"to"`
+	// Unless lists the conditions that could not be checked, and under which the opposite of Allowed holds.
+	Unless []string `json:"unless,omitempty"`
 }
 
 // Explanation is the output of explain traffic.
@@ -54,21 +59,21 @@ type Explanation struct {
 func (o *Objects) Explain(ends [2]End, network string, port filter.Port) (*Explanation, error) {
 	var links [2][]End
 	for i, end := range ends {
-		if links[i] = o.linksOf(end, byte(i)); len(links[i]) == 0 {
+		links[i] = o.linksOf(end, byte(i))
+		if len(links[i]) == 0 {
 			return nil, o.noLinks(end)
 		}
 	}
 	if links[0][0].Pod == links[1][0].Pod {
 		return nil, cli.Usagef("the ends must be two pods, or a pod and another host")
 	}
-	e, w := &Explanation{Allowed: true, Paths: connect(links, network), Unseen: append([]string{}, o.unseen...)}, o.World()
+	e := &Explanation{Allowed: true, Paths: connect(links, network), Unseen: append([]string{}, o.unseen...)}
 	if len(e.Paths) == 0 {
 		return nil, fmt.Errorf("%s and %s do not share %s with a common IP family", ends[0], ends[1], cmp.Or(network, "a secondary network"))
 	}
 	for i := range e.Paths {
 		p := &e.Paths[i]
-		leaves, arrives := e.judge(w, o.Pods[p.From.Pod], &p.From, p.To, filter.Egress, port), e.judge(w, o.Pods[p.To.Pod], &p.To, p.From, filter.Ingress, port)
-		p.Allowed = leaves && arrives
+		e.addUnseen(o.judge(p, port))
 		e.Allowed = e.Allowed && p.Allowed
 	}
 	return e, nil
@@ -76,12 +81,13 @@ func (o *Objects) Explain(ends [2]End, network string, port filter.Port) (*Expla
 
 func (o *Objects) noLinks(end End) error {
 	if o.Pods[end.Pod] == nil {
-		return fmt.Errorf("pod %s: the manifests do not define it; a Deployment's pod is named deployment.NAME", end.Pod)
+		return cli.Usagef("pod %s: the manifests do not define it; a Deployment's pod is named deployment.NAME", end.Pod)
 	}
 	return fmt.Errorf("pod %s has no secondary network", end.Pod)
 }
 
-// linksOf returns an end's addresses. It gives a pod without any two substitutes that end in host.
+// linksOf returns an end's addresses. A link without any gets two substitutes that end in host. Selectors
+// match them only if the pod will get an address.
 func (o *Objects) linksOf(end End, host byte) (all []End) {
 	for _, name := range slices.Sorted(maps.Keys(o.Pods)) {
 		for _, a := range o.Pods[name].Addresses {
@@ -103,7 +109,7 @@ func (o *Objects) linksOf(end End, host byte) (all []End) {
 		}
 		for _, reserved := range []netip.Addr{netip.AddrFrom4([4]byte{0: 240, 3: host}), netip.AddrFrom16([16]byte{0: 1, 15: host})} {
 			all = append(all, End{Pod: end.Pod, Network: network, judged: reserved})
-			if !pod.attached { // it will have an address that selectors match
+			if kind := o.networks[network].addressing; !pod.attached && (kind == addressingAllocated || kind == addressingUnknown) {
 				pod.Addresses = append(pod.Addresses, policy.Address{Network: network, IP: reserved})
 			}
 		}
@@ -128,17 +134,12 @@ func connect(links [2][]End, network string) (paths []Path) {
 	return paths
 }
 
-// judge sets the verdict of one end, and reports whether that end allows the connection.
-func (e *Explanation) judge(w *policy.World, pod *Pod, own *End, peer End, d filter.Direction, port filter.Port) bool {
-	if pod == nil {
-		return true
+func (e *Explanation) addUnseen(texts []string) {
+	for _, text := range texts {
+		if !slices.Contains(e.Unseen, text) {
+			e.Unseen = append(e.Unseen, text)
+		}
 	}
-	own.Verdict = new(w.Judge(pod.Pod, own.Network, d, peer.judged, port))
-	if note := fmt.Sprintf("the ipBlock rules of %s, because the address of %s is unknown; pass that address instead", own.Pod, peer.Pod); own.Verdict.ByAddress &&
-		!peer.Address.IsValid() && !slices.Contains(e.Unseen, note) {
-		e.Unseen = append(e.Unseen, note)
-	}
-	return own.Verdict.Allowed
 }
 
 // WriteTable prints each path with the verdicts of its ends.
@@ -146,9 +147,16 @@ func (e *Explanation) WriteTable(w io.Writer) error {
 	page := output.Page{W: w}
 	for _, p := range e.Paths {
 		networks := slices.Compact(slices.DeleteFunc([]string{p.From.Network, p.To.Network}, func(n string) bool { return n == "" }))
-		page.Line("%s -> %s on %s: %s", p.From, p.To, strings.Join(networks, " and "), map[bool]string{true: "allowed", false: "DENIED"}[p.Allowed])
-		writeVerdict(&page, "egress from "+p.From.Pod, p.From.Verdict)
-		writeVerdict(&page, "ingress to "+p.To.Pod, p.To.Verdict)
+		verdict := "DENIED"
+		if p.Allowed {
+			verdict = "allowed"
+		}
+		if len(p.Unless) > 0 {
+			verdict += ", unless " + strings.Join(p.Unless, ", or ")
+		}
+		page.Line("%s -> %s on %s: %s", p.From, p.To, strings.Join(networks, " and "), verdict)
+		writeVerdict(&page, "egress from "+p.From.Pod, p.From)
+		writeVerdict(&page, "ingress to "+p.To.Pod, p.To)
 	}
 	for _, text := range e.Unseen {
 		page.Line("Not checked: %s", text)
@@ -156,15 +164,19 @@ func (e *Explanation) WriteTable(w io.Writer) error {
 	return page.Err
 }
 
-func writeVerdict(page *output.Page, end string, v *policy.Verdict) {
-	switch {
+func writeVerdict(page *output.Page, name string, end End) {
+	if end.NotEnforced != "" {
+		page.Line("  %s: NOT ENFORCED: %s", name, end.NotEnforced)
+		name = "  by its policies"
+	}
+	switch v := end.Verdict; {
 	case v == nil:
 	case v.Rule != "":
-		page.Line("  %s: allowed by %s", end, v.Rule)
+		page.Line("  %s: allowed by %s", name, v.Rule)
 	case v.Allowed:
-		page.Line("  %s: allowed, because no policy isolates it", end)
+		page.Line("  %s: allowed, because no policy isolates it", name)
 	default:
-		page.Line("  %s: denied, because it is isolated by %s", end, strings.Join(v.Policies, ", "))
+		page.Line("  %s: denied, because it is isolated by %s", name, strings.Join(v.Policies, ", "))
 		for _, miss := range v.Misses {
 			page.Line("    %s: %s", miss.Rule, miss.Why)
 		}

@@ -17,14 +17,16 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 
-	"github.com/weftnet/weft/internal/cli/cluster"
-	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/input"
-	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/cni/netstatus"
+	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
+	"github.com/weftnet/weft/internal/cni/validate"
 	"github.com/weftnet/weft/internal/facts"
-	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/kube/nodereport"
 	"github.com/weftnet/weft/internal/policy"
 )
 
@@ -34,20 +36,26 @@ type Objects struct {
 	Pods     map[string]*Pod           // likewise
 
 	namespaces map[string]map[string]string
+	networks   map[string]network // by namespace/name
 	unseen     []string
 }
 
 // Pod is a pod or a workload's template.
 type Pod struct {
 	*policy.Pod
-	node     string
+	object   *corev1.Pod
+	requests []validate.Request
 	networks []string // requested or attached
 	attached bool     // network-status has its addresses, if it gets any
+
+	// The remaining fields are known only in a cluster.
+	unenforced nodereport.UnenforcedPods
+	doubt      string // why its policies may not be enforced, although nothing reports that
 }
 
 // NewObjects returns an empty set.
 func NewObjects() *Objects {
-	return &Objects{Policies: map[string]*policy.Policy{}, Pods: map[string]*Pod{}, namespaces: map[string]map[string]string{}}
+	return &Objects{Policies: map[string]*policy.Policy{}, Pods: map[string]*Pod{}, namespaces: map[string]map[string]string{}, networks: map[string]network{}}
 }
 
 // World returns the objects as the compiler needs them.
@@ -59,26 +67,47 @@ func (o *Objects) World() *policy.World {
 	var pods []*policy.Pod
 	for _, p := range o.Pods {
 		pods = append(pods, p.Pod)
-		labels := map[string]string{corev1.LabelMetadataName: p.Namespace} // the API server adds it
-		maps.Copy(labels, o.namespaces[p.Namespace])
-		w.Namespaces[p.Namespace] = labels
+		own := map[string]string{corev1.LabelMetadataName: p.Namespace} // the API server adds it
+		maps.Copy(own, o.namespaces[p.Namespace])
+		w.Namespaces[p.Namespace] = own
 	}
-	w.Pods = func([]string) []*policy.Pod { return pods }
+	w.Pods = func([]string, labels.Selector) []*policy.Pod { return pods }
+	w.NodeLocal = func(name string) bool { return o.networks[name].nodeLocal }
 	return w
 }
 
 func (o *Objects) addPod(p *corev1.Pod) {
-	parsed := get.ParsePod(rest.Object{Meta: rest.Meta{Namespace: p.Namespace, Annotations: p.Annotations}})
-	pod := &Pod{Pod: policy.PodOf(p), node: p.Spec.NodeName, attached: len(parsed.Status) > 0 && p.Spec.NodeName != "" && !facts.Finished(p.Status.Phase)}
-	pod.Addresses = policy.Addresses(p)
-	for _, e := range parsed.Status {
-		pod.networks = append(pod.networks, e.Name)
+	pod := &Pod{Pod: policy.PodOf(p), object: p}
+	pod.requests = validate.Requests(&plan.Pod{Namespace: p.Namespace, Annotations: p.Annotations}, metav1.NamespaceSystem)
+	status, _ := netstatus.Parse(p.Annotations) // a malformed one lists nothing
+	if policy.IsPeer(p) {
+		pod.attached = len(status) > 0
+		pod.Addresses = netstatus.Addresses(p.Annotations)
 	}
-	for _, r := range parsed.Networks {
-		pod.networks = append(pod.networks, r.Network)
+	var networks []string
+	for _, e := range status {
+		networks = append(networks, e.Name)
 	}
-	pod.networks = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(pod.networks))), func(n string) bool { return !facts.IsNAD(n) || p.Spec.HostNetwork })
+	for _, r := range pod.requests {
+		networks = append(networks, nameOf(r.Network))
+	}
+	slices.Sort(networks)
+	pod.networks = slices.DeleteFunc(slices.Compact(networks), func(n string) bool { return !facts.IsNAD(n) || p.Spec.HostNetwork })
 	o.Pods[p.Namespace+"/"+p.Name] = pod
+}
+
+// expectAddresses gives the pods that do not run yet the addresses that they request or that their NADs list.
+func (o *Objects) expectAddresses() {
+	for _, pod := range o.Pods {
+		if pod.attached || len(pod.networks) == 0 {
+			continue
+		}
+		for _, r := range pod.requests {
+			for _, ip := range o.networks[nameOf(r.Network)].expected(r) {
+				pod.Addresses = append(pod.Addresses, policy.Address{Network: nameOf(r.Network), IP: ip})
+			}
+		}
+	}
 }
 
 // decode converts the manifest's field at path through JSON, as the API server reads it.
@@ -124,7 +153,15 @@ func (o *Objects) Add(set *manifests.Set, m manifests.Object) error {
 		var p corev1.Pod
 		_ = decode(m, m.Template, &p)                      // a VM's spec is not a pod's, but has the labels
 		planned, _ := set.Pod(m.Ref.Namespace, m.Ref.Name) // it has just been added
-		p.Namespace, p.Name, p.Annotations = planned.Namespace, planned.Name, planned.Annotations
+		p.Namespace = planned.Namespace
+		p.Name = planned.Name
+		p.Annotations = planned.Annotations
+		switch _, name, _ := strings.Cut(planned.Name, "."); m.Kind {
+		case "VirtualMachine", "VirtualMachineInstance":
+			p.Labels = launcherLabels(&p, name)
+		case "VirtualMachineInstanceReplicaSet":
+			p.Labels = launcherLabels(&p, "")
+		}
 		o.addPod(&p)
 	}
 	return nil
@@ -148,78 +185,9 @@ func FromFiles(ctx context.Context, options input.Options) (*Objects, error) {
 			set.Add(f.Name, f.Data)
 		}
 	}
+	for _, nad := range set.NADs {
+		o.networks[nameOf(nad.Ref)] = networkOf(nad.NAD)
+	}
+	o.expectAddresses()
 	return o, cmp.Or(err, read.Unread)
-}
-
-// FromCluster reads the pods at the ends of a connection, with their namespaces and policies.
-func FromCluster(ctx context.Context, api *rest.Client, ends [2]End) (*Objects, error) {
-	o := NewObjects()
-	for _, end := range ends {
-		if err := o.fetchPod(ctx, api, end); err != nil {
-			return nil, err
-		}
-	}
-	agents, err := cluster.Agents(ctx, api)
-	if err != nil {
-		o.unseen = append(o.unseen, "whether the agents enforce policies: "+output.FirstError(err))
-	}
-	for _, name := range slices.Sorted(maps.Keys(o.Pods)) {
-		pod := o.Pods[name]
-		if err := o.fetchNamespace(ctx, api, pod.Namespace); err != nil {
-			return nil, err
-		}
-		if a := agents[pod.node]; a != nil && a.Report != nil && !a.Report.Policy {
-			o.unseen = append(o.unseen, fmt.Sprintf("whether another program enforces the policies of %s; on node %s, Weft does not (Helm value policy.enabled)", name, pod.node))
-		}
-	}
-	return o, nil
-}
-
-// fetchPod adds the pod with an end's name, or those with its address.
-func (o *Objects) fetchPod(ctx context.Context, api *rest.Client, end End) error {
-	if end.Pod == "" {
-		_, err := rest.Each(ctx, api, rest.Query{Resource: rest.Pods()}, func(p corev1.Pod) {
-			if slices.ContainsFunc(policy.Addresses(&p), func(a policy.Address) bool { return a.IP == end.Address }) {
-				o.addPod(&p)
-			}
-		})
-		if err != nil {
-			o.unseen = append(o.unseen, fmt.Sprintf("whether %s belongs to a pod: %s", end.Address, output.FirstError(err)))
-		}
-		return nil
-	}
-	namespace, name, _ := strings.Cut(end.Pod, "/")
-	object, err := api.Pod(ctx, namespace, name)
-	if err != nil {
-		return err
-	}
-	var p corev1.Pod
-	if err := json.Unmarshal(object.Raw, &p); err != nil {
-		return fmt.Errorf("decode pod %s: %w", end.Pod, err)
-	}
-	o.addPod(&p)
-	return nil
-}
-
-func (o *Objects) fetchNamespace(ctx context.Context, api *rest.Client, name string) error {
-	if _, fetched := o.namespaces[name]; fetched {
-		return nil
-	}
-	var n corev1.Namespace
-	object, err := api.Get(ctx, rest.Namespaces(), "", name)
-	if err == nil {
-		err = json.Unmarshal(object.Raw, &n)
-	}
-	if o.namespaces[name] = n.Labels; err != nil {
-		o.unseen = append(o.unseen, "the labels of namespace "+name+": "+output.FirstError(err))
-	}
-	policies, err := rest.List[policy.Object](ctx, api, rest.Query{Resource: rest.Policies(), Namespace: name})
-	for i := range policies {
-		p := policy.Parse(&policies[i])
-		o.Policies[p.String()] = p
-	}
-	if cluster.NotServed(err) {
-		return nil
-	}
-	return err
 }

@@ -1,0 +1,128 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package traffic
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/weftnet/weft/internal/cli"
+	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/cli/get"
+	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/cni/netstatus"
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/policy"
+)
+
+// FromCluster reads the pods at the ends of a connection, with their namespaces, networks and policies, and what
+// their agents report about them.
+func FromCluster(ctx context.Context, api *rest.Client, ends [2]End) (*Objects, error) {
+	o := NewObjects()
+	for _, end := range ends {
+		if err := o.fetchPod(ctx, api, end); err != nil {
+			return nil, err
+		}
+	}
+	agents, errAgents := cluster.Agents(ctx, api)
+	if errAgents != nil {
+		o.unseen = append(o.unseen, "whether the agents enforce policies: "+output.FirstError(errAgents))
+	}
+	for _, name := range slices.Sorted(maps.Keys(o.Pods)) {
+		pod := o.Pods[name]
+		if err := o.fetchNamespace(ctx, api, pod.Namespace); err != nil {
+			return nil, err
+		}
+		o.fetchNetworks(ctx, api, pod)
+		if pod.Node == "" {
+			continue
+		}
+		if errAgents != nil {
+			pod.doubt = "its agent's report cannot be read"
+		} else if doubt := agents[pod.Node].PolicyDoubt(); doubt != "" {
+			pod.doubt = "on node " + pod.Node + ", " + doubt
+		}
+		var err error
+		pod.unenforced, err = cluster.Unenforced(ctx, api, pod.object, agents[pod.Node])
+		if err != nil {
+			o.unseen = append(o.unseen, "the events of "+name+": "+output.FirstError(err))
+		}
+	}
+	o.expectAddresses()
+	return o, nil
+}
+
+func (o *Objects) fetchNetworks(ctx context.Context, api *rest.Client, pod *Pod) {
+	for _, network := range pod.networks {
+		if _, fetched := o.networks[network]; fetched {
+			continue
+		}
+		namespace, name, _ := strings.Cut(network, "/")
+		var nad plan.NAD // a verdict says if it depends on a NAD that cannot be read
+		if object, err := api.NAD(ctx, namespace, name); err == nil {
+			nad = plan.NewNAD(get.ParseNetwork(*object).Config, object.Meta.Annotations)
+		}
+		o.networks[network] = networkOf(nad)
+	}
+}
+
+// fetchPod adds the pod with an end's name, or those with its address.
+func (o *Objects) fetchPod(ctx context.Context, api *rest.Client, end End) error {
+	if end.Pod == "" {
+		_, err := rest.Each(ctx, api, rest.Query{Resource: rest.Pods()}, func(p corev1.Pod) {
+			if policy.IsPeer(&p) && slices.ContainsFunc(netstatus.Addresses(p.Annotations), func(a policy.Address) bool { return a.IP == end.Address }) {
+				o.addPod(&p)
+			}
+		})
+		if err != nil {
+			o.unseen = append(o.unseen, fmt.Sprintf("whether %s belongs to a pod: %s", end.Address, output.FirstError(err)))
+		}
+		return nil
+	}
+	namespace, name, _ := strings.Cut(end.Pod, "/")
+	object, err := api.Pod(ctx, namespace, name)
+	if rest.NotFound(err) { // exit code 1 would mean that the traffic is denied
+		return &cli.UsageError{Err: err}
+	}
+	if err != nil {
+		return err
+	}
+	var p corev1.Pod
+	if err := json.Unmarshal(object.Raw, &p); err != nil {
+		return fmt.Errorf("decode pod %s: %w", end.Pod, err)
+	}
+	o.addPod(&p)
+	return nil
+}
+
+func (o *Objects) fetchNamespace(ctx context.Context, api *rest.Client, name string) error {
+	if _, fetched := o.namespaces[name]; fetched {
+		return nil
+	}
+	var n corev1.Namespace
+	object, err := api.Get(ctx, rest.Namespaces(), "", name)
+	if err == nil {
+		err = json.Unmarshal(object.Raw, &n)
+	}
+	o.namespaces[name] = n.Labels
+	if err != nil {
+		o.unseen = append(o.unseen, "the labels of namespace "+name+": "+output.FirstError(err))
+	}
+	policies, err := rest.List[policy.Object](ctx, api, rest.Query{Resource: rest.Policies(), Namespace: name})
+	for i := range policies {
+		p := policy.Parse(&policies[i])
+		o.Policies[p.String()] = p
+	}
+	if cluster.NotServed(err) {
+		return nil
+	}
+	return err
+}

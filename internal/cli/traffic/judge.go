@@ -1,0 +1,182 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package traffic
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/weftnet/weft/internal/facts"
+	"github.com/weftnet/weft/internal/host/filter"
+	"github.com/weftnet/weft/internal/policy"
+)
+
+// trial judges one path, and finds out what its verdict depends on by judging it again under other assumptions.
+type trial struct {
+	*Objects
+	path   *Path
+	port   filter.Port
+	unseen []string
+}
+
+// judge sets the verdicts of a path, and returns what could not be checked.
+func (o *Objects) judge(p *Path, port filter.Port) (unseen []string) {
+	for _, end := range []*End{&p.From, &p.To} {
+		end.NotEnforced = o.notEnforced(*end)
+	}
+	o.evaluate(p, port)
+	t := &trial{Objects: o, path: p, port: port}
+	t.checkEnd(p.From, p.To)
+	t.checkEnd(p.To, p.From)
+	t.checkAddressing(p.From)
+	t.checkAddressing(p.To)
+	t.checkNodes()
+	t.checkSLAAC()
+	return t.unseen
+}
+
+func (o *Objects) notEnforced(end End) string {
+	if pod := o.Pods[end.Pod]; pod != nil {
+		for _, u := range pod.unenforced {
+			if u.Network == "" || u.Network == end.Network {
+				return u.Why
+			}
+		}
+	}
+	return ""
+}
+
+func (e End) passes() bool { return e.Verdict == nil || e.Verdict.Allowed || e.NotEnforced != "" }
+
+func (o *Objects) evaluate(p *Path, port filter.Port) {
+	w := o.World()
+	verdict := func(own, peer End, d filter.Direction) *policy.Verdict {
+		if o.Pods[own.Pod] == nil {
+			return nil
+		}
+		v := w.Judge(o.Pods[own.Pod].Pod, own.Network, d, peer.judged, port)
+		if why := o.whyNoPeer(own, peer); why != "" && !v.Allowed {
+			v.Misses = append(v.Misses, policy.Miss{Rule: "selectors", Why: why})
+		}
+		return &v
+	}
+	p.From.Verdict = verdict(p.From, p.To, filter.Egress)
+	p.To.Verdict = verdict(p.To, p.From, filter.Ingress)
+	p.Allowed = p.From.passes() && p.To.passes()
+}
+
+// whyNoPeer returns why no selector of one end can match the other, or "".
+func (o *Objects) whyNoPeer(own, peer End) string {
+	pod := o.Pods[peer.Pod]
+	switch {
+	case pod == nil:
+	case !slices.ContainsFunc(pod.Addresses, func(a policy.Address) bool { return a.IP == peer.judged }):
+		return peer.Pod + " gets no address from IPAM, so only an ipBlock can match it"
+	case o.networks[own.Network].nodeLocal && own.Network == peer.Network && onDifferentNodes(pod, o.Pods[own.Pod]):
+		return peer.Pod + " runs on another node, and the network's addresses are local to each node"
+	}
+	return ""
+}
+
+func onDifferentNodes(a, b *Pod) bool { return a.Node != "" && b.Node != "" && a.Node != b.Node }
+
+func (t *trial) unless(condition, unseen string) {
+	t.path.Unless = append(t.path.Unless, condition)
+	t.unseen = append(t.unseen, unseen)
+}
+
+// flips reports whether the verdict is the opposite after a change of the objects or the path. change gets copies.
+func (t *trial) flips(change func(*Objects, *Path)) bool {
+	objects := *t.Objects
+	objects.Pods = map[string]*Pod{}
+	objects.networks = maps.Clone(t.networks)
+	for name, pod := range t.Pods {
+		clone := *pod
+		clone.Pod = new(*pod.Pod)
+		objects.Pods[name] = &clone
+	}
+	path := *t.path
+	change(&objects, &path)
+	objects.evaluate(&path, t.port)
+	return path.Allowed != t.path.Allowed
+}
+
+// checkEnd looks for reasons why one end may decide otherwise. They do not matter if only the other end denies
+// the connection.
+func (t *trial) checkEnd(own, peer End) {
+	pod := t.Pods[own.Pod]
+	if pod == nil {
+		return
+	}
+	if len(t.World().Selecting(pod.Pod, []string{own.Network})) > 0 && !pod.attached && t.mayBypass(pod, own.Network) {
+		t.unless(own.Pod+" does not start, because its traffic cannot be filtered", "whether "+own.Pod+" uses macvtap or a sandboxed runtime")
+	}
+	if !peer.passes() && own.passes() {
+		return
+	}
+	switch {
+	case own.NotEnforced != "":
+		t.unless(own.Pod+" still has earlier rules", "which rules "+own.Pod+" has")
+		return
+	case pod.doubt != "" && !own.Verdict.Allowed && !t.networks[own.Network].ownPolicies:
+		t.unless("nothing enforces the policies of "+own.Pod, "whether the policies of "+own.Pod+" are enforced: "+pod.doubt)
+	}
+	if own.Verdict.ByAddress && !peer.Address.IsValid() {
+		t.unless("an ipBlock decides otherwise for the address of "+peer.Pod,
+			fmt.Sprintf("the ipBlock rules of %s, because the address of %s is unknown; pass that address instead", own.Pod, peer.Pod))
+	}
+}
+
+func (t *trial) mayBypass(pod *Pod, network string) bool {
+	return t.networks[network].bypasses || pod.RunsIn(strings.Split(facts.SandboxedRuntimes, ", "))
+}
+
+// checkAddressing tries an end without the address that it was assumed to get.
+func (t *trial) checkAddressing(end End) {
+	pod := t.Pods[end.Pod]
+	if pod == nil || pod.attached || t.networks[end.Network].addressing != addressingUnknown {
+		return
+	}
+	if t.flips(func(o *Objects, _ *Path) { o.Pods[end.Pod].Addresses = nil }) {
+		t.unless(end.Network+" gives "+end.Pod+" no address", "whether network "+end.Network+" has IPAM; its NAD is not readable or names no known plugin")
+	}
+}
+
+// checkNodes tries the pods on different nodes of a network that is or may be node-local.
+func (t *trial) checkNodes() {
+	from, to := t.path.From, t.path.To
+	n := t.networks[to.Network]
+	if from.Network != to.Network || t.Pods[from.Pod] == nil || t.Pods[to.Pod] == nil {
+		return
+	}
+	apart := func(o *Objects, _ *Path) {
+		o.Pods[from.Pod].Node = cmp.Or(o.Pods[from.Pod].Node, "a node")
+		o.Pods[to.Pod].Node = cmp.Or(o.Pods[to.Pod].Node, "another node")
+	}
+	local := func(o *Objects, _ *Path) { o.networks[to.Network] = network{nodeLocal: true} }
+	switch {
+	case n.nodeLocal && t.flips(apart):
+		t.unless("they run on different nodes", "the pods' nodes; the addresses of "+to.Network+" are local to each node")
+	case !n.known && t.flips(local):
+		t.unless("the addresses of "+to.Network+" are local to each node", "the configuration of network "+to.Network+", which is not readable")
+	}
+}
+
+// checkSLAAC tries the sender with another address of its IPv6 prefix. After a router advertisement it prefers
+// such an address, which network-status does not list.
+func (t *trial) checkSLAAC() {
+	from := t.path.From
+	if from.Pod == "" || !from.Address.Is6() {
+		return
+	}
+	bytes := from.Address.As16()
+	copy(bytes[8:], "\x00\x00\x00\xff\xfe\x00\x00\x00") // as if derived from a MAC address
+	if t.flips(func(_ *Objects, p *Path) { p.From.judged = netip.AddrFrom16(bytes) }) {
+		t.unless(from.Pod+" sends from a SLAAC address", "whether a router advertises a prefix on "+from.Network+"; selectors match only addresses from IPAM")
+	}
+}

@@ -1,0 +1,88 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package traffic
+
+import (
+	"encoding/json"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/validate"
+	"github.com/weftnet/weft/internal/facts"
+)
+
+// addressing says whether a network gives its pods addresses that selectors can match.
+type addressing int
+
+const (
+	addressingUnknown addressing = iota // the NAD is missing, or its plugin may allocate by itself
+	addressingNone                      // it has no IPAM
+	addressingFixed                     // only those that the NAD lists or the pod requests
+	addressingAllocated
+)
+
+// network is what a verdict needs to know about a NAD. The zero value stands for a missing one.
+type network struct {
+	known       bool
+	addressing  addressing
+	fixed       []netip.Addr // every pod gets these
+	takesIPs    bool         // a pod gets the addresses that it requests
+	nodeLocal   bool
+	ownPolicies bool // its plugin enforces policies
+	bypasses    bool // its traffic cannot be filtered
+}
+
+func nameOf(ref plan.NADRef) string { return ref.Namespace + "/" + ref.Name }
+
+func networkOf(nad plan.NAD) network {
+	parsed, err := netconf.ParseNetwork([]byte(nad.Config), "")
+	if err != nil || len(parsed.Plugins) == 0 {
+		return network{}
+	}
+	first := parsed.Plugins[0].Traits()
+	n := network{known: true, nodeLocal: validate.NodeLocal(nad), bypasses: first.Name == "macvtap"}
+	if first.RunsIPAM || first.ReadsMAC && !first.ReadsIPs { // a known plugin that has no addresses of its own
+		n.addressing = addressingNone
+	}
+	for _, p := range parsed.Plugins {
+		n.ownPolicies = n.ownPolicies || p.Traits().OwnPolicies
+		n.takesIPs = n.takesIPs || p.Traits().ReadsIPs || p.IPAM != "" && (p.Capabilities["ips"] || facts.IPAM(p.IPAM).ReadsIPs)
+		switch p.IPAM {
+		case "":
+		case "static":
+			n.addressing = addressingFixed
+			n.fixed = validate.StaticAddresses(nad.Config)
+		default:
+			n.addressing = addressingAllocated
+		}
+	}
+	return n
+}
+
+// parseAddresses parses addresses with or without a prefix length, and skips invalid ones.
+func parseAddresses(texts []string) (all []netip.Addr) {
+	for _, text := range texts {
+		host, _, _ := strings.Cut(text, "/")
+		if ip, err := netip.ParseAddr(host); err == nil {
+			all = append(all, ip.Unmap())
+		}
+	}
+	return all
+}
+
+// expected returns the addresses that a pod will get for a request, as far as the manifests say.
+func (n network) expected(r validate.Request) []netip.Addr {
+	var args struct{ IPs []string }
+	_ = json.Unmarshal(r.CNIArgs, &args) // it is absent, or the planner reports the error
+	switch {
+	case len(r.IPs) > 0 && (n.takesIPs || n.addressing == addressingUnknown):
+		return parseAddresses(r.IPs)
+	case len(args.IPs) > 0 && n.addressing == addressingFixed:
+		return parseAddresses(args.IPs)
+	}
+	return slices.Clone(n.fixed)
+}
