@@ -107,3 +107,41 @@ func TestTenantCannotWriteNetworkStatus(t *testing.T) {
 		inTime(t, c.name, func() error { return deniedWith(c.write(), c.refusal) })
 	}
 }
+
+// kubectl replace --force deletes a pod, and then creates it from a manifest that may have its network-status.
+func TestReplacedPodCanBeCreatedAgain(t *testing.T) {
+	r := newServicesRig(t)
+	r.must(lab.Cluster(t).DefaultRoles(t.Context()))
+	install := func(dir string) {
+		policy := "--filename=../../../deploy/network-status/" + dir + "/policy.yaml"
+		r.kubectl("", "apply", policy)
+		t.Cleanup(func() { r.kubectl("", "delete", policy) })
+	}
+	install("add")
+	r.pod("db", "db-0", "10.1.0.1", "True")
+	r.podsAs("tenant", "system:aggregate-to-edit", false)
+	exported := r.kubectl("", "get", "pod", "db-0", "--output=yaml")
+	asTenant := func(manifest string, args ...string) error {
+		args = append(args, "--filename=-", "--namespace="+r.ns, "--as=system:serviceaccount:"+r.ns+":tenant")
+		_, err := lab.Cluster(t).Kubectl(t.Context(), manifest, args...)
+		return err
+	}
+	wantPodWithoutStatus := func() {
+		t.Helper()
+		pod, err := r.kube.CoreV1().Pods(r.ns).Get(t.Context(), "db-0", metav1.GetOptions{})
+		r.must(err)
+		if status := pod.Annotations[networkStatus]; status != "" {
+			t.Errorf("the new pod has the network-status %s", status)
+		}
+	}
+	remedy := "kubectl annotate --local -f FILE " + networkStatus + "- -o yaml | kubectl create -f -"
+	inTime(t, "the refusal", func() error { return deniedWith(asTenant(exported, "replace", "--force"), remedy) })
+	r.must(asTenant(r.kubectl(exported, "annotate", "--local", "-f", "-", networkStatus+"-", "-o", "yaml"), "create"))
+	wantPodWithoutStatus()
+
+	if strings.Contains(r.kubectl("", "api-resources", "--api-group=admissionregistration.k8s.io"), "MutatingAdmissionPolicy") { // since 1.36
+		install("strip")
+		inTime(t, "the replacement", func() error { return asTenant(exported, "replace", "--force") })
+		wantPodWithoutStatus()
+	}
+}
