@@ -63,6 +63,7 @@ data:
     # The component deploy/policy enables network policies and grants their privileges.
     #policy:
     #  enabled: false
+    #  sandboxedRuntimeClasses: ["*kata*", "*gvisor*", "*runsc*"]
     # Requires the component deploy/vmi; see docs/guides/kubevirt.md.
     #vmi:
     #  mode: disabled

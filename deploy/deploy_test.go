@@ -26,14 +26,16 @@ import (
 
 // manifests holds the objects of the default installation.
 type manifests struct {
-	accounts []*corev1.ServiceAccount
-	configs  []*corev1.ConfigMap
-	roles    []*rbacv1.ClusterRole
-	bindings []*rbacv1.ClusterRoleBinding
-	agents   []*appsv1.DaemonSet
-	crds     []map[string]any
-	policies []*admissionv1.ValidatingAdmissionPolicy
-	bound    []*admissionv1.ValidatingAdmissionPolicyBinding
+	accounts      []*corev1.ServiceAccount
+	configs       []*corev1.ConfigMap
+	roles         []*rbacv1.ClusterRole
+	bindings      []*rbacv1.ClusterRoleBinding
+	localRoles    []*rbacv1.Role
+	localBindings []*rbacv1.RoleBinding
+	agents        []*appsv1.DaemonSet
+	crds          []map[string]any
+	policies      []*admissionv1.ValidatingAdmissionPolicy
+	bound         []*admissionv1.ValidatingAdmissionPolicyBinding
 }
 
 // load decodes the kustomization's resources. Unknown fields and kinds fail the test.
@@ -63,6 +65,10 @@ func (m *manifests) add(t *testing.T, file string, doc []byte) {
 		m.roles = append(m.roles, strict[rbacv1.ClusterRole](t, file, doc))
 	case "rbac.authorization.k8s.io/v1 ClusterRoleBinding":
 		m.bindings = append(m.bindings, strict[rbacv1.ClusterRoleBinding](t, file, doc))
+	case "rbac.authorization.k8s.io/v1 Role":
+		m.localRoles = append(m.localRoles, strict[rbacv1.Role](t, file, doc))
+	case "rbac.authorization.k8s.io/v1 RoleBinding":
+		m.localBindings = append(m.localBindings, strict[rbacv1.RoleBinding](t, file, doc))
 	case "admissionregistration.k8s.io/v1 ValidatingAdmissionPolicy":
 		m.policies = append(m.policies, strict[admissionv1.ValidatingAdmissionPolicy](t, file, doc))
 	case "admissionregistration.k8s.io/v1 ValidatingAdmissionPolicyBinding":

@@ -10,6 +10,8 @@ import (
 	"path"
 	"regexp"
 	"testing"
+
+	admissionv1 "k8s.io/api/admissionregistration/v1"
 )
 
 // Kustomize's namespace field does not reach into CEL, so a policy that names the default namespace
@@ -35,5 +37,16 @@ func TestPoliciesArePortable(t *testing.T) {
 	})
 	if err != nil || policies == 0 {
 		t.Errorf("found %d policies, error %v; want some", policies, err)
+	}
+}
+
+// The two admission policies must agree on which pods name a network, or a copied pod is still refused.
+func TestNetworkStatusIsStrippedWhereItWouldBeRefused(t *testing.T) {
+	const strip, guard = "network-status/strip/policy.yaml", "network-status/add/policy.yaml"
+	mutating := strict[admissionv1.MutatingAdmissionPolicy](t, strip, documents(t, strip)[0])
+	binding := strict[admissionv1.MutatingAdmissionPolicyBinding](t, strip, documents(t, strip)[1])
+	validating := strict[admissionv1.ValidatingAdmissionPolicy](t, guard, documents(t, guard)[0])
+	if got, want := mutating.Spec.MatchConditions[0], validating.Spec.MatchConditions[0]; got != want || binding.Spec.PolicyName != mutating.Name {
+		t.Errorf("got the condition %v and a binding of %s, want %v and %s", got, binding.Spec.PolicyName, want, mutating.Name)
 	}
 }

@@ -38,11 +38,6 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [servicecidrs]
     verbs: [list, watch]
-  # A stopping agent removes the pods' rules if policies were turned off. By then their own role is gone.
-  - apiGroups: [apps]
-    resources: [daemonsets]
-    resourceNames: [weft-agent]
-    verbs: [get]
   # Looks up a starting pod's DRA devices.
   - apiGroups: [resource.k8s.io]
     resources: [resourceclaims]
@@ -62,6 +57,39 @@ roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
   name: weft-agent
+subjects:
+  - kind: ServiceAccount
+    name: weft-agent
+    namespace: kube-system
+---
+# A stopping agent reads its DaemonSet, and removes the pods' rules if network policies were turned off. This is
+# not in deploy/policy, whose objects are gone by then.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: weft-agent-shutdown
+  namespace: kube-system
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/component: agent
+rules:
+  - apiGroups: [apps]
+    resources: [daemonsets]
+    resourceNames: [weft-agent]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: weft-agent-shutdown
+  namespace: kube-system
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/component: agent
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: weft-agent-shutdown
 subjects:
   - kind: ServiceAccount
     name: weft-agent

@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	admissionv1 "k8s.io/api/admissionregistration/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
 
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/kube/nodereport"
@@ -56,6 +57,22 @@ func TestNoEscalation(t *testing.T) {
 				t.Errorf("%s may be written: %q", name, verb)
 			}
 		}
+	}
+}
+
+func TestNamespacedRoleOnlyReadsTheAgentsDaemonSet(t *testing.T) {
+	m := load(t)
+	if len(m.localRoles) != 1 || len(m.localBindings) != 1 {
+		t.Fatalf("got %d Roles and %d RoleBindings, want one of each", len(m.localRoles), len(m.localBindings))
+	}
+	agent := m.agents[0]
+	want := []rbacv1.PolicyRule{{APIGroups: []string{"apps"}, Resources: []string{"daemonsets"}, ResourceNames: []string{agent.Name}, Verbs: []string{"get"}}}
+	if d := cmp.Diff(want, m.localRoles[0].Rules); d != "" {
+		t.Errorf("rules (-want +got):\n%s", d)
+	}
+	b := m.localBindings[0]
+	if b.Namespace != agent.Namespace || b.RoleRef.Name != m.localRoles[0].Name || b.Subjects[0].Name != agent.Spec.Template.Spec.ServiceAccountName {
+		t.Errorf("got %+v, want the Role bound to the agent", b)
 	}
 }
 

@@ -18,7 +18,8 @@ func chart(files map[string][]byte) (map[string][]byte, error) {
 	var paths []string
 	for _, pattern := range []string{
 		"*.yaml", "dhcp/*.yaml", "ipam/*.yaml", "network-driver/*.yaml", "operator/*.yaml", "operator/pods/webhook.yaml", "services/*.yaml", "placement/*.yaml",
-		"network-status/*/*.yaml", "policy/*.yaml", "vmi/*.yaml", "vmi/*/*.yaml", "startup-taint/*.yaml", "upkeep/*.yaml", "withdraw/*.yaml", "monitoring/alerts.yaml", "monitoring/dashboard.json",
+		"network-status/*/*.yaml", "policy/*.yaml", "vmi/*.yaml", "vmi/*/*.yaml", "startup-taint/*.yaml",
+		"upkeep/*.yaml", "withdraw/*.yaml", "monitoring/alerts.yaml", "monitoring/dashboard.json",
 	} {
 		found, err := filepath.Glob(filepath.Join("deploy", pattern))
 		if err != nil {

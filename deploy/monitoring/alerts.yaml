@@ -72,7 +72,7 @@ groups:
         annotations:
           summary: '{{ $value }} pods on {{ $labels.instance }} are not filtered as their MultiNetworkPolicies ask.'
           description: Run "weft doctor --cluster" to list the pods, each with its cause and remedy.
-          runbook_url: https://github.com/weftnet/weft/blob/main/docs/guides/policy.md#is-a-pod-filtered
+          runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#a-policy-is-not-enforced
       - alert: WeftStatusLate
         expr: weft_reconcile_lag_seconds > 60
         for: 5m

@@ -58,8 +58,9 @@ type Agent struct {
 	driver     *netdriver.Driver  // nil if the network driver is disabled
 	addresses  *addresses.Manager // nil if IPAM is disabled
 	policy     *enforce.Enforcer  // nil unless policy.enabled is set
-	vmReporter component          // nil if VMI reporting is disabled
-	taint      *taint.Remover     // nil without cni.startupTaint
+	filters    filterKeeper
+	vmReporter component      // nil if VMI reporting is disabled
+	taint      *taint.Remover // nil without cni.startupTaint
 	recent     *status.Recent
 	reportNow  wake.Signal // wakes the node report
 
@@ -116,9 +117,7 @@ func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
 	if cfg.IPAM.Enabled {
 		err = errors.Join(err, a.addIPAM(part("ipam")))
 	}
-	if cfg.Policy.Enabled {
-		a.addPolicy(part("policy"))
-	}
+	a.addPolicy(part("policy"))
 	a.source = cached.New(a.cluster, cached.Options{Kubelet: a.kubeletDevices, Own: a.claimedDevices, IPAM: a.view.IPAM})
 	if machines := newVMReporter(a, part("vmi")); machines != nil {
 		a.vmReporter = machines
@@ -225,9 +224,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	if a.addresses != nil {
 		g.startBackend(task{"ipam", a.addresses.Run})
 	}
-	if a.policy != nil {
-		g.startBackend(task{"policy", a.policy.Run})
-	}
+	g.startBackend(task{"policy", a.keepFilters})
 	if a.vmReporter != nil {
 		g.startBackend(a.vmReporter)
 	}

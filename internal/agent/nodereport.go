@@ -52,6 +52,7 @@ func (a *Agent) nodeReport() nodereport.Report {
 			r.Problems = append(r.Problems, cnierr.Bound("pods with secondary networks cannot start without their policies: "+err.Error(), cnierr.MaxText))
 		}
 	}
+	r.Unenforced = a.unenforced()
 	if state.Counts.Quarantined > 0 {
 		r.Warnings = append(r.Warnings, "corrupt attachment records were quarantined")
 	}

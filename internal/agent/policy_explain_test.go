@@ -17,10 +17,12 @@ import (
 // the case has a VM for it.
 func TestExplanationFromFilesAgreesWithPackets(t *testing.T) {
 	const (
-		static   = `,"capabilities":{"ips":true},"ipam":{"type":"static"}`
-		byLabel  = "{podSelector: {matchLabels: {app: web}}}"
-		byName   = "{podSelector: {matchLabels: {vm.kubevirt.io/name: web}}}"
-		vm       = "{apiVersion: kubevirt.io/v1, kind: VirtualMachine, metadata: {name: web}, spec: {template: {spec: {networks: [{name: a, multus: {networkName: from}}]}}}}"
+		static  = `,"capabilities":{"ips":true},"ipam":{"type":"static"}`
+		fixed   = `,"ipam":{"type":"static","addresses":[{"address":"10.9.0.20/24"}]}`
+		byLabel = "{podSelector: {matchLabels: {app: web}}}"
+		byName  = "{podSelector: {matchLabels: {vm.kubevirt.io/name: web}}}"
+		vm      = "{apiVersion: kubevirt.io/v1, kind: VirtualMachine, metadata: {name: web}, " +
+			"spec: {template: {spec: {networks: [{name: a, multus: {networkName: from}}]}}}}"
 		requests = `[{"name":"from","ips":["10.9.0.20/24"]}]`
 	)
 	for _, c := range []struct {
@@ -30,16 +32,17 @@ func TestExplanationFromFilesAgreesWithPackets(t *testing.T) {
 		{"a requested address in a block", static, requests, "{ipBlock: {cidr: 10.9.0.16/28}}", "", true},
 		{"a requested address in an exception", static, requests, "{ipBlock: {cidr: 0.0.0.0/0, except: [10.9.0.20/32]}}", "", false},
 		{"a requested address and a selector", static, requests, byLabel, "", true},
-		{"the NAD's address in a block", `,"ipam":{"type":"static","addresses":[{"address":"10.9.0.20/24"}]}`, "from", "{ipBlock: {cidr: 10.9.0.16/28}}", "", true},
+		{"the NAD's address in a block", fixed, "from", "{ipBlock: {cidr: 10.9.0.16/28}}", "", true},
 		{"no IPAM and a selector", "", "from", byLabel, "", false},
-		{"KubeVirt's label", `,"ipam":{"type":"static","addresses":[{"address":"10.9.0.20/24"}]}`, "from", byName, vm, true},
+		{"KubeVirt's label", fixed, "from", byName, vm, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newPolicyRig(t)
 			sender := fmt.Sprintf(`{apiVersion: v1, kind: Pod, spec: {nodeName: n1}, metadata: {name: sender, uid: uid-sender,
   labels: {app: web, vm.kubevirt.io/name: web}, annotations: {%s: %q}}}`, networksKey, c.networks)
 			others := r.pod("p", "lan") + "\n---\n" + r.nad("from", json.RawMessage(`{"cniVersion":"1.0.0","type":"macvlan","master":"lan0"`+c.ipam+`}`)) +
-				"\n---\n{apiVersion: k8s.cni.cncf.io/v1beta1, kind: MultiNetworkPolicy, metadata: {name: p, annotations: {k8s.v1.cni.cncf.io/policy-for: 'lan, from'}}, " +
+				"\n---\n{apiVersion: k8s.cni.cncf.io/v1beta1, kind: MultiNetworkPolicy, " +
+				"metadata: {name: p, annotations: {k8s.v1.cni.cncf.io/policy-for: 'lan, from'}}, " +
 				"spec: {ingress: [{from: [" + c.peer + "]}, {ports: [{protocol: UDP, port: 7}]}]}}"
 			r.server.Apply(others + "\n---\n" + sender)
 			r.attach()

@@ -130,8 +130,14 @@ func TestEveryToolReportsAPodThatIsNotFiltered(t *testing.T) {
 	r.attachLikeMultus()
 	other := kerneltest.Netns(t)
 	r.writeRuntimeResult(other.Path()) // as if the path had been reused
-	r.putPolicy("default", "lan", fromWeb)
 	r.startInPod()
+	running := r.netns
+	r.netns = kerneltest.Netns(t).Path()
+	r.server.Apply(strings.ReplaceAll(multusPod, "p, uid: uid-p,", "ended, uid: uid-ended,")) // its status lags, which is no fault
+	r.add("ended", "lan")
+	r.del("ended")
+	r.netns = running
+	r.putPolicy("default", "lan", fromWeb)
 	const why = "the pod was attached without Weft, and its network namespace cannot be found"
 	r.awaitEvent("Warning PolicyNotEnforced network default/lan, interface net1: MultiNetworkPolicy default/p selects it, but " + why)
 	r.want("while the namespace is unknown", web, stranger)
@@ -139,7 +145,8 @@ func TestEveryToolReportsAPodThatIsNotFiltered(t *testing.T) {
 	r.awaitOutput(false, "doctor --cluster", "policies are not enforced as written for default/p: network default/lan: "+why)
 	r.awaitOutput(false, "explain pod default/p", why)
 	r.awaitOutput(true, "explain pod default/p", why)
-	r.awaitOutput(false, "explain traffic "+stranger+" default/p --port 80/udp", "default/lan: allowed, unless default/p still has earlier rules\n  ingress to default/p: NOT ENFORCED")
+	r.awaitOutput(false, "explain traffic "+stranger+" default/p --port 80/udp",
+		"default/lan: allowed, unless default/p still has earlier rules\n  ingress to default/p: NOT ENFORCED")
 	if _, out := r.cli(false, "doctor", "--cluster"); strings.Contains(out, "the agents enforce") {
 		t.Errorf("doctor printed\n%s", out)
 	}
@@ -278,7 +285,8 @@ func TestPeersOnANodeLocalNetworkShareTheNode(t *testing.T) {
 	r.awaitOutput(false, "explain traffic default/web default/p --port 80/udp", "default/web runs on another node")
 
 	r.server.Delete("network-attachment-definitions", "default", "lan")
-	r.server.Apply(strings.NewReplacer("name: p, uid: uid-p,", "name: near, labels: {app: web},", "10.9.0.1", stranger, "podIP: 10.1.0.5", "").Replace(multusPod))
+	near := strings.NewReplacer("name: p, uid: uid-p,", "name: near, labels: {app: web},", "10.9.0.1", stranger, "podIP: 10.1.0.5", "")
+	r.server.Apply(near.Replace(multusPod))
 	r.awaitOnly("with a peer on this node, after the NAD's deletion", stranger)
 }
 

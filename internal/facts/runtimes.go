@@ -3,6 +3,6 @@
 
 package facts
 
-// SandboxedRuntimes matches the usual names of the RuntimeClasses of Kata Containers and gVisor. They take
+// SandboxedRuntimes returns patterns for the usual names of the RuntimeClasses of Kata Containers and gVisor. They take
 // packets from the pod's link before its nftables see them.
-const SandboxedRuntimes = "*kata*, *gvisor*, *runsc*"
+func SandboxedRuntimes() []string { return []string{"*kata*", "*gvisor*", "*runsc*"} }

@@ -101,6 +101,7 @@ cni:
   systemNamespaces: [kube-system, x]
   logOptions: {maxAge: 1}
 networkDriver: {enabled: false, kubeletDir: /k2, nriSocket: /n, cdiDir: /cdi, sysfs: /y}
+policy: {sandboxedRuntimeClasses: [vm-*]}
 vmi: {mode: publish, policy: pod-authoritative, podCacheDir: /p, procDir: /q, pollInterval: 3s, observedAddresses: true}
 `
 	want := Config{
@@ -116,6 +117,7 @@ vmi: {mode: publish, policy: pod-authoritative, podCacheDir: /p, procDir: /q, po
 		},
 		NetworkDriver: NetworkDriver{KubeletDir: "/k2", NRISocket: "/n", CDIDir: "/cdi", Sysfs: "/y"},
 		IPAM:          IPAM{Order: "random"},
+		Policy:        Policy{SandboxedRuntimeClasses: []string{"vm-*"}},
 		VMI:           VMI{"publish", "pod-authoritative", "/p", "/q", 3 * time.Second, true},
 	}
 	got, err := Parse("agent.yaml", []byte(text), node("other"))
@@ -137,7 +139,13 @@ func TestErrors(t *testing.T) {
 		text string
 		want []string
 	}{
-		"no YAML":                 {"a: [", []string{"a.yaml: invalid YAML: line 1: did not find expected node content"}},
+		"no YAML": {"a: [", []string{"a.yaml: invalid YAML: line 1: did not find expected node content"}},
+		"a name for a list": {"policy: {sandboxedRuntimeClasses: kata}", []string{
+			`a.yaml:1: policy.sandboxedRuntimeClasses: is the string "kata"; expected a list of strings`,
+		}},
+		"a bad pattern": {"policy: {sandboxedRuntimeClasses: ['kata[']}", []string{
+			`a.yaml:1: policy.sandboxedRuntimeClasses: "kata[" is not a name or a pattern such as kata-*`,
+		}},
 		"a list":                  {"- a", []string{"a.yaml:1: is a list; expected a mapping"}},
 		"two documents":           {"pprof: true\n---\npprof: false\n", []string{"a.yaml:2: must contain only one YAML document"}},
 		"an unknown key":          {"x: 1\ncni:\n  confdir: /x\n  \"a\\nb\": 1\n", []string{"a.yaml:1: x: unknown key", "a.yaml:3: cni.confdir: unknown key; did you mean cni.confDir?", "a.yaml:4: cni.a b: unknown key"}},

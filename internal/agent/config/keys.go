@@ -6,7 +6,7 @@ package config
 import (
 	"fmt"
 	"log/slog"
-	"path/filepath"
+	pathpkg "path"
 	"slices"
 	"strings"
 	"time"
@@ -62,7 +62,14 @@ func (c *Config) fields() []field {
 
 // setText decodes a value as it would be written in YAML without quotes.
 func (s setter) setText(text string) error {
-	return s.set(&yaml.Node{Kind: yaml.ScalarNode, Value: text})
+	if s.jsonType != "array" {
+		return s.set(&yaml.Node{Kind: yaml.ScalarNode, Value: text})
+	}
+	var document yaml.Node
+	if err := yaml.Unmarshal([]byte(text), &document); err != nil {
+		return err
+	}
+	return s.set(document.Content[0])
 }
 
 // hasLiteral reports whether Default is a value, and not a description of what an empty one means.
@@ -125,7 +132,7 @@ func (c *Config) policyFields() []field {
 	return []field{
 		{Key{"policy.enabled", "false", "enforce MultiNetworkPolicies. Needs NET_ADMIN and SYS_ADMIN. `WEFT_POLICY` overrides it"}, flag(&c.Policy.Enabled), c.checkPolicy},
 		{Key{
-			"policy.sandboxedRuntimeClasses", facts.SandboxedRuntimes,
+			"policy.sandboxedRuntimeClasses", `["` + strings.Join(facts.SandboxedRuntimes(), `", "`) + `"]`,
 			"list of RuntimeClasses whose traffic cannot be filtered, so that a selected pod does not start. `*` matches any text",
 		}, patterns(&c.Policy.SandboxedRuntimeClasses), nil},
 	}
@@ -153,23 +160,15 @@ func text(at *string) setter {
 	}}
 }
 
-// patterns decodes a list of shell patterns, or one string that separates them by commas.
+// patterns decodes a list of shell patterns.
 func patterns(at *[]string) setter {
 	return setter{jsonType: "array", set: func(n *yaml.Node) error {
-		items := []*yaml.Node{n}
-		if n.Kind == yaml.SequenceNode {
-			items = n.Content
-		}
 		var all []string
-		for _, item := range items {
-			s, err := scalar(item)
-			if err != nil {
-				return fmt.Errorf("has %s; expected a list of strings", kind(item))
-			}
-			all = append(all, strings.Fields(strings.ReplaceAll(s, ",", " "))...)
+		if n.Kind != yaml.SequenceNode || n.Decode(&all) != nil {
+			return fmt.Errorf("is %s; expected a list of strings", kind(n))
 		}
 		for _, pattern := range all {
-			if _, err := filepath.Match(pattern, ""); err != nil {
+			if _, err := pathpkg.Match(pattern, ""); err != nil {
 				return fmt.Errorf("%s is not a name or a pattern such as kata-*", cnierr.Quote(pattern))
 			}
 		}

@@ -14,14 +14,18 @@ import (
 
 	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
 	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/internal/kube/informers"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 	"github.com/weftnet/weft/internal/wake"
 )
 
 // newIdleEnforcer returns an Enforcer whose caches run, but whose workers do not.
-func newIdleEnforcer(t *testing.T, server *kubetest.Server) *Enforcer {
+func newIdleEnforcer(t *testing.T, manifests string) (*Enforcer, *kubetest.Server) {
 	t.Helper()
+	kerneltest.LoopbackUp(t)
+	server := kubetest.New(t)
+	server.Apply(manifests)
 	log := slog.New(slog.DiscardHandler)
 	cluster, err := informers.New(informers.Config{NodeName: "n1", Kubeconfig: server.Kubeconfig(nil), Policies: true}, log)
 	if err != nil {
@@ -34,19 +38,17 @@ func newIdleEnforcer(t *testing.T, server *kubetest.Server) *Enforcer {
 	running.Go(func() { cluster.Run(t.Context()) })
 	running.Go(func() { e.caches.run(t.Context()) })
 	eventually.True(t, "the caches", func() bool { return wake.Closed(cluster.Synced()) && wake.Closed(e.caches.policies.Synced()) })
-	return e
+	return e, server
 }
 
 func TestPoliciesAreParsedOnlyWhileTheirNamespaceHasALocalPod(t *testing.T) {
-	server := kubetest.New(t)
-	server.Apply(`{kind: MultiNetworkPolicy, metadata: {name: p, namespace: here}, spec: {}}
+	e, server := newIdleEnforcer(t, `{kind: MultiNetworkPolicy, metadata: {name: p, namespace: here}, spec: {}}
 ---
 {kind: MultiNetworkPolicy, metadata: {name: p, namespace: elsewhere}, spec: {}}
 ---
 {kind: Pod, metadata: {name: a, namespace: here}, spec: {nodeName: n1}}
 ---
 {kind: Pod, metadata: {name: a, namespace: elsewhere}, spec: {nodeName: n2}}`)
-	e := newIdleEnforcer(t, server)
 	e.updateNamespace("here")
 	e.updateNamespace("elsewhere")
 	if len(e.caches.parsed) != 1 || len(e.caches.parsed["here"]) != 1 {
@@ -71,7 +73,8 @@ func TestWatchesOfPeersAreBounded(t *testing.T) {
 		}, 1, podQuery{"own", ""}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			peers := newIdleEnforcer(t, kubetest.New(t)).caches.peers
+			e, _ := newIdleEnforcer(t, "")
+			peers := e.caches.peers
 			peers.end() // no request is needed
 			r := peers.reader("own")
 			for i := range 200 {

@@ -77,6 +77,7 @@ type Enforcer struct {
 	mu         sync.Mutex
 	tables     map[journal.Key]*table
 	unrecorded map[facts.PodRef]*unrecorded
+	hadRecord  map[string]bool // by the pod's UID in the runtime
 
 	counting sync.Mutex // guards totals and each table's counted
 	totals   map[string][2]uint64
@@ -84,7 +85,10 @@ type Enforcer struct {
 
 // New returns an Enforcer without contacting the API server. Call it before the cluster and the records run.
 func New(o Options, log *slog.Logger) *Enforcer {
-	e := &Enforcer{Options: o, log: log, started: time.Now(), tables: map[journal.Key]*table{}, unrecorded: map[facts.PodRef]*unrecorded{}}
+	e := &Enforcer{
+		Options: o, log: log, started: time.Now(),
+		tables: map[journal.Key]*table{}, unrecorded: map[facts.PodRef]*unrecorded{}, hadRecord: map[string]bool{},
+	}
 	e.queue = workqueue.NewTypedRateLimitingQueue(workqueue.NewTypedItemExponentialFailureRateLimiter[string](5*batchTime, checkEvery))
 	e.caches = newCaches(o.Cluster.API(), e.wake, e.wakeAll, log)
 	o.Cluster.NotifyPods(func(pod informers.Ref) { e.wake(pod.Namespace) })
@@ -95,6 +99,7 @@ func New(o Options, log *slog.Logger) *Enforcer {
 	})
 	o.Records.Notify(func(uid string) {
 		for _, s := range o.Records.ByPod(uid) {
+			e.noteRecord(uid)
 			if s.Finished { // an ADD in progress calls Ensure
 				e.wake(s.PodNamespace)
 			}
@@ -134,6 +139,7 @@ func (e *Enforcer) Run(ctx context.Context) error {
 	for e.wakeAll(); wake.Pause(ctx, checkEvery); e.wakeAll() {
 		e.round.Add(1)
 		e.forgetEnded()
+		e.forgetRecords()
 		e.Ledger.prune()
 		e.caches.peers.stopIdle()
 	}

@@ -18,8 +18,8 @@ import (
 	"github.com/weftnet/weft/internal/policy"
 )
 
-// faultGrace is how long a fault that may pass goes unreported. A pod that has just ended still looks as if it
-// ran, and the peers of a new rule take a moment to list.
+// faultGrace is how long a fault that may pass goes unreported. A pod that has just ended may still look as if
+// it ran, and the peers of a new rule take a moment to list.
 const faultGrace = 5 * time.Second
 
 // Fault says why a link of a running pod does not have the filter that its policies ask for.
@@ -44,7 +44,8 @@ func (f Fault) Unwrap() error { return f.Why }
 
 // emit records the fault as an event. The recorder drops repeats within its window.
 func (f Fault) emit(cluster *informers.Cluster) {
-	cluster.Event(f.Pod, corev1.EventTypeWarning, ReasonNotEnforced, f.Error(), cause.Detail{Cause: cause.PolicyNotEnforced, Network: f.Network, Interface: f.Name})
+	detail := cause.Detail{Cause: cause.PolicyNotEnforced, Network: f.Network, Interface: f.Name}
+	cluster.Event(f.Pod, corev1.EventTypeWarning, ReasonNotEnforced, f.Error(), detail)
 }
 
 // faults are those that the last update of a sandbox has left.

@@ -40,6 +40,28 @@ type unrecorded struct {
 	round      int64
 }
 
+// outdated reports whether the search must be repeated. u may be nil.
+func (u *unrecorded) outdated(pod *informers.Pod, round int64) bool {
+	return u == nil || u.ip != pod.IP || u.status != pod.Annotations[plan.StatusAnnotation] || u.notFound != nil && u.round != round
+}
+
+func (e *Enforcer) noteRecord(podUID string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.hadRecord[podUID] = true
+}
+
+// forgetRecords drops the notes about pods that are gone.
+func (e *Enforcer) forgetRecords() {
+	exists := map[string]bool{}
+	for _, pod := range e.Cluster.Pods() {
+		exists[cached.PlanPod(pod).RuntimeUID()] = true
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	maps.DeleteFunc(e.hadRecord, func(uid string, _ bool) bool { return !exists[uid] })
+}
+
 // sandboxes returns the node's sandboxes, as far as they are known.
 func (e *Enforcer) sandboxes() (all []sandbox) {
 	for _, s := range e.Records.Sandboxes() {
@@ -72,20 +94,23 @@ func (e *Enforcer) sandbox(key journal.Key) (_ sandbox, exists bool) {
 func (e *Enforcer) findUnrecorded(namespace string, pods []*informers.Pod, hasPolicies bool) {
 	found := map[facts.PodRef]*unrecorded{}
 	for _, pod := range pods {
-		if pod.IP == "" || pod.Terminal || recordwatch.Newest(e.Records.ByPod(cached.PlanPod(pod).RuntimeUID())) != nil {
+		uid := cached.PlanPod(pod).RuntimeUID()
+		if pod.IP == "" || pod.Terminal || recordwatch.Newest(e.Records.ByPod(uid)) != nil {
 			continue
 		}
 		e.mu.Lock()
 		u := e.unrecorded[pod.Ref()]
+		hadRecord := e.hadRecord[uid]
 		e.mu.Unlock()
 		if u == nil && !hasPolicies && len(e.withStatus(nil, pod)) == 0 {
 			continue
 		}
-		status := pod.Annotations[plan.StatusAnnotation]
-		if round := e.round.Load(); u == nil || u.ip != pod.IP || u.status != status || u.notFound != nil && u.round != round {
-			u = &unrecorded{e.search(pod), pod.IP, status, round}
+		if round := e.round.Load(); u.outdated(pod, round) {
+			u = &unrecorded{e.search(pod), pod.IP, pod.Annotations[plan.StatusAnnotation], round}
 		}
-		found[pod.Ref()] = u
+		if u.notFound == nil || !hadRecord { // otherwise its sandbox has ended, and its status lags
+			found[pod.Ref()] = u
+		}
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()

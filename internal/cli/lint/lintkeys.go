@@ -15,6 +15,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 	"github.com/weftnet/weft/internal/cni/validate"
+	"github.com/weftnet/weft/internal/kube/service"
 	"github.com/weftnet/weft/internal/policy"
 	"github.com/weftnet/weft/internal/rule"
 	"github.com/weftnet/weft/internal/tenant"
@@ -40,7 +41,7 @@ func checkKeys(o manifests.Object) []Finding {
 		known: []string{plan.NetworksAnnotation, plan.DefaultNetworkAnnotation, plan.StatusAnnotation, "k8s.v1.cni.cncf.io/networks-status"},
 	}
 	if o.Kind == nadKind {
-		c.name, c.known = validate.NADObject(o.Ref), []string{plan.ResourceNameAnnotation, "k8s.v1.cni.cncf.io/nodeSelector", hostlink.Annotation, tenant.NamespacesAnnotation, tenant.ForbiddenAnnotation}
+		c.name, c.known = validate.NADObject(o.Ref), []string{plan.ResourceNameAnnotation, "k8s.v1.cni.cncf.io/nodeSelector", hostlink.Annotation, service.SubnetsAnnotation, tenant.NamespacesAnnotation, tenant.ForbiddenAnnotation}
 		c.nadFields(o.Node, "", "apiVersion", "kind", "metadata", "spec", "status")
 		c.nadFields(child(o.Node, "spec"), "spec.", "config")
 	}

@@ -60,7 +60,8 @@ func (p *PodPlan) writeFilters(page *output.Page) {
 	}
 	for _, f := range filters {
 		if !slices.ContainsFunc(p.PolicyFaults, func(fault debug.PolicyFault) bool { return fault.Interface == f.Interface }) {
-			page.Line("  %s is filtered by %s; packets dropped: %d ingress, %d egress", f.Interface, strings.Join(f.Policies, ", "), f.DroppedIngress, f.DroppedEgress)
+			page.Line("  %s is filtered by %s; packets dropped: %d ingress, %d egress",
+				f.Interface, strings.Join(f.Policies, ", "), f.DroppedIngress, f.DroppedEgress)
 		}
 	}
 }

@@ -42,7 +42,7 @@ type World struct {
 	policies      []networkPolicy
 	skipped       map[string]int // see Report.Skipped
 
-	selectorSlices map[string]string // a slice for which service.FromSelector holds, by its Service's namespace/name
+	selectorSlices map[string]string // a slice for which service.IsLeftover holds, by its Service's namespace/name
 
 	conf   *netconf.Conf // the first valid entry of own, or placeholderConf
 	unread error         // errors from reading files in directories

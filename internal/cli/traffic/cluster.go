@@ -50,6 +50,10 @@ func FromCluster(ctx context.Context, api *rest.Client, ends [2]End) (*Objects, 
 		} else if doubt := agents[pod.Node].PolicyDoubt(); doubt != "" {
 			pod.doubt = "on node " + pod.Node + ", " + doubt
 		}
+		if agent := agents[pod.Node]; agent != nil && agent.Report != nil && agent.Report.Policy {
+			problem, _ := agent.Problem()
+			pod.outdated = problem != ""
+		}
 		var err error
 		pod.unenforced, err = cluster.Unenforced(ctx, api, pod.object, agents[pod.Node])
 		if err != nil {

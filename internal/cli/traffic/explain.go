@@ -103,11 +103,12 @@ func (o *Objects) linksOf(end End, host byte) (all []End) {
 		}
 		return all
 	}
-	for _, network := range pod.networks {
+	for i, network := range pod.networks {
 		if slices.ContainsFunc(all, func(e End) bool { return e.Network == network }) {
 			continue
 		}
-		for _, reserved := range []netip.Addr{netip.AddrFrom4([4]byte{0: 240, 3: host}), netip.AddrFrom16([16]byte{0: 1, 15: host})} {
+		substitutes := []netip.Addr{netip.AddrFrom4([4]byte{0: 240, 2: byte(i), 3: host}), netip.AddrFrom16([16]byte{0: 1, 14: byte(i), 15: host})}
+		for _, reserved := range substitutes {
 			all = append(all, End{Pod: end.Pod, Network: network, judged: reserved})
 			if kind := o.networks[network].addressing; !pod.attached && (kind == addressingAllocated || kind == addressingUnknown) {
 				pod.Addresses = append(pod.Addresses, policy.Address{Network: network, IP: reserved})

@@ -9,7 +9,6 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/host/filter"
@@ -113,13 +112,16 @@ func (t *trial) checkEnd(own, peer End) {
 	if pod == nil {
 		return
 	}
-	if len(t.World().Selecting(pod.Pod, []string{own.Network})) > 0 && !pod.attached && t.mayBypass(pod, own.Network) {
-		t.unless(own.Pod+" does not start, because its traffic cannot be filtered", "whether "+own.Pod+" uses macvtap or a sandboxed runtime")
-	}
+	t.checkStart(pod, own)
 	if !peer.passes() && own.passes() {
 		return
 	}
 	switch {
+	case own.NotEnforced != "" && pod.doubt != "":
+		t.unless(own.Pod+" is filtered by now", "which rules "+own.Pod+" has: "+pod.doubt)
+		return
+	case pod.outdated:
+		t.unless(own.Pod+" has outdated rules", "which rules "+own.Pod+" has: "+pod.doubt)
 	case own.NotEnforced != "":
 		t.unless(own.Pod+" still has earlier rules", "which rules "+own.Pod+" has")
 		return
@@ -132,8 +134,13 @@ func (t *trial) checkEnd(own, peer End) {
 	}
 }
 
-func (t *trial) mayBypass(pod *Pod, network string) bool {
-	return t.networks[network].bypasses || pod.RunsIn(strings.Split(facts.SandboxedRuntimes, ", "))
+// checkStart notes that a selected pod is refused if its traffic cannot be filtered.
+func (t *trial) checkStart(pod *Pod, own End) {
+	bypasses := t.networks[own.Network].bypasses || pod.RunsIn(facts.SandboxedRuntimes())
+	if t.path.Allowed && bypasses && !pod.attached && len(t.World().Selecting(pod.Pod, []string{own.Network})) > 0 {
+		t.unless(own.Pod+" does not start, because its traffic cannot be filtered",
+			"whether the node refuses "+own.Pod+" for its macvtap link or its RuntimeClass")
+	}
 }
 
 // checkAddressing tries an end without the address that it was assumed to get.

@@ -51,6 +51,7 @@ type Pod struct {
 	// The remaining fields are known only in a cluster.
 	unenforced nodereport.UnenforcedPods
 	doubt      string // why its policies may not be enforced, although nothing reports that
+	outdated   bool   // its agent enforces policies, but may not be updating its rules
 }
 
 // NewObjects returns an empty set.

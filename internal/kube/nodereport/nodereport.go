@@ -55,6 +55,8 @@ type Report struct {
 	IPAMOrder string   `json:"ipamOrder,omitempty"`
 	// Policy is set if the agent enforces MultiNetworkPolicies.
 	Policy bool `json:"policy,omitempty"`
+	// Unenforced is nil for an agent of 0.4.0 or older, which does not know.
+	Unenforced UnenforcedPods `json:"unenforced,omitzero"`
 	// Links has the link that each value of the host-link annotation selects on the node, or "" for none.
 	// It is nil if that is unknown. Read it with HostLink.
 	Links map[string]string `json:"links,omitzero"`

@@ -30,7 +30,7 @@ const ManagedBy = "endpoints.weftnet.github.io"
 // its slice when a Service's selector is removed, and mirrors the Service's Endpoints into another. An earlier
 // controller for secondary networks leaves its slices too.
 func IsLeftover(slice *discoveryv1.EndpointSlice) bool {
-	return len(slice.Endpoints) > 0 && slice.Labels[discoveryv1.LabelManagedBy] != ManagedBy
+	return len(slice.Endpoints) > 0 && slice.Labels[discoveryv1.LabelServiceName] != "" && slice.Labels[discoveryv1.LabelManagedBy] != ManagedBy
 }
 
 // Leftover describes the slice of that name, for which IsLeftover holds.

@@ -52,12 +52,12 @@ func (c *Cache[O, T]) All() []*T {
 	return rows
 }
 
-// Where returns the rows that are not nil and for which keep holds, in no order. keep must not call the Cache.
+// Where returns the rows for which keep holds, in no order. keep must not call the Cache.
 func (c *Cache[O, T]) Where(keep func(*T) bool) (rows []*T) {
 	c.store.mu.RLock()
 	defer c.store.mu.RUnlock()
 	for _, e := range c.store.entries {
-		if e.row != nil && keep(e.row) {
+		if keep(e.row) {
 			rows = append(rows, e.row)
 		}
 	}
@@ -144,11 +144,15 @@ func (s *store[O, T]) trim(o any) (types.NamespacedName, entry[T]) {
 // streamed. The Reflector calls it once per list.
 func (s *store[O, T]) Transformer() cache.TransformFunc {
 	size := 0
+	ignored := &trimmed[T]{} // stands for all objects without a row
 	return func(o any) (any, error) {
 		if _, done := o.(*trimmed[T]); done {
 			return o, nil
 		}
 		name, e := s.trim(o)
+		if e.row == nil {
+			return ignored, nil
+		}
 		e.row, size = s.cfg.Budget.fit(e.row, size)
 		return &trimmed[T]{name, e}, nil
 	}
@@ -166,7 +170,11 @@ func (s *store[O, T]) put(o any, known bool) {
 		return
 	}
 	e.row, s.size = s.cfg.Budget.fit(e.row, s.size-s.cfg.Budget.size(old.row))
-	s.entries[name] = e
+	if e.row == nil {
+		delete(s.entries, name)
+	} else {
+		s.entries[name] = e
+	}
 	s.mu.Unlock()
 	s.cfg.Changed(name, old.row, e.row)
 }
@@ -202,9 +210,13 @@ func (s *store[O, T]) Delete(o any) error {
 
 // Replace implements cache.ReflectorStore.
 func (s *store[O, T]) Replace(list []any, _ string) error {
-	entries, size := make(map[types.NamespacedName]entry[T], len(list)), 0
+	entries := map[types.NamespacedName]entry[T]{}
+	size := 0
 	for _, o := range list {
 		name, e := s.trim(o)
+		if e.row == nil {
+			continue
+		}
 		e.row, size = s.cfg.Budget.fit(e.row, size)
 		entries[name] = e
 	}

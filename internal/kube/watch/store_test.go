@@ -54,3 +54,24 @@ func TestBudgetCountsExactlyTheCachedRows(t *testing.T) {
 		}
 	}
 }
+
+func TestObjectWithoutARowTakesNoEntry(t *testing.T) {
+	s := newStore(Config[*corev1.Pod, string]{Trim: func(p *corev1.Pod) *string {
+		if p.Spec.NodeName == "" {
+			return nil
+		}
+		return &p.Spec.NodeName
+	}})
+	on := func(name, node string) *corev1.Pod {
+		p := &corev1.Pod{Spec: corev1.PodSpec{NodeName: node}}
+		p.Name = name
+		return p
+	}
+	streamed, _ := s.Transformer()(on("streamed", ""))
+	s.Replace([]any{streamed, on("listed", ""), on("a", "n1"), on("b", "n1")}, "")
+	s.Add(on("added", ""))
+	s.Update(on("b", ""))
+	if len(s.entries) != 1 {
+		t.Errorf("got %v, want only the pod a", s.entries)
+	}
+}

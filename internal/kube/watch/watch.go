@@ -59,7 +59,7 @@ type Config[O Object, T any] struct {
 	Namespace      string // "" for all
 	// Page, if set, limits the untrimmed objects in memory when the server cannot stream a list.
 	Page int64
-	// Trim returns the part of an object to cache. It is required.
+	// Trim returns the part of an object to cache, or nil to cache nothing of it. It is required.
 	Trim   func(O) *T
 	Budget Budget[T]
 	// Optional makes a missing CRD an empty list rather than an error, and is the interval at which to

@@ -20,7 +20,8 @@ import (
 type NAD struct {
 	metav1.ObjectMeta // with annotations only for Features.Placement
 
-	Rules tenant.Rules
+	Rules      tenant.Rules
+	Forwarding Forwarding
 	// Subnets hold all addresses that the network's IPAM assigns. Nil means that they are unknown, as with
 	// DHCP.
 	Subnets      []netip.Prefix
@@ -37,6 +38,7 @@ func (f Features) trimNAD(o metav1.Object, config string) *NAD {
 	n := &NAD{
 		ObjectMeta: identity(o), Rules: tenant.RulesOf(annotations), HidingPlugin: validate.HidingPlugin(config),
 		Subnets: addressing.Subnets, IPAM: addressing.Type, Static: addressing.Static,
+		Forwarding: forwardingOf(annotations, config),
 	}
 	if f.IPAM && (strings.Contains(config, "weft-ipam") || strings.Contains(config, "whereabouts")) {
 		n.Config = config

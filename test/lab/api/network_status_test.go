@@ -120,6 +120,7 @@ func TestReplacedPodCanBeCreatedAgain(t *testing.T) {
 	install("add")
 	r.pod("db", "db-0", "10.1.0.1", "True")
 	r.podsAs("tenant", "system:aggregate-to-edit", false)
+	r.kubectl("", "create", "rolebinding", "view", "--clusterrole=system:aggregate-to-view", "--serviceaccount="+r.ns+":tenant")
 	exported := r.kubectl("", "get", "pod", "db-0", "--output=yaml")
 	asTenant := func(manifest string, args ...string) error {
 		args = append(args, "--filename=-", "--namespace="+r.ns, "--as=system:serviceaccount:"+r.ns+":tenant")

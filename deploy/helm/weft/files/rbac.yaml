@@ -62,6 +62,39 @@ subjects:
     name: weft-agent
     namespace: kube-system
 ---
+# A stopping agent reads its DaemonSet, and removes the pods' rules if network policies were turned off. This is
+# not in deploy/policy, whose objects are gone by then.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: weft-agent-shutdown
+  namespace: kube-system
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/component: agent
+rules:
+  - apiGroups: [apps]
+    resources: [daemonsets]
+    resourceNames: [weft-agent]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: weft-agent-shutdown
+  namespace: kube-system
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/component: agent
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: weft-agent-shutdown
+subjects:
+  - kind: ServiceAccount
+    name: weft-agent
+    namespace: kube-system
+---
 # Lets users with the view, edit or admin role read the NADs in their namespaces. No role may write
 # them, because a NAD runs plugins as root.
 apiVersion: rbac.authorization.k8s.io/v1

@@ -65,6 +65,14 @@ groups:
           summary: Pods on {{ $labels.instance }} have lost {{ $value }} interfaces.
           description: A master, bridge or veth was deleted on the node. The pods' InterfaceLost events name the link and the remedy.
           runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#a-pod-has-lost-an-interface
+      - alert: WeftPolicyNotEnforced
+        expr: weft_policy_unenforced_pods > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} pods on {{ $labels.instance }} are not filtered as their MultiNetworkPolicies ask.'
+          description: Run "weft doctor --cluster" to list the pods, each with its cause and remedy.
+          runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#a-policy-is-not-enforced
       - alert: WeftStatusLate
         expr: weft_reconcile_lag_seconds > 60
         for: 5m

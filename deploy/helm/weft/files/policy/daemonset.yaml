@@ -18,6 +18,10 @@ spec:
             # Propagation makes new pods' namespaces visible. Runtimes use either path.
             - {name: namespaces, mountPath: /var/run/netns, readOnly: true, mountPropagation: HostToContainer}
             - {name: namespaces, mountPath: /run/netns, readOnly: true, mountPropagation: HostToContainer}
+            # The caches of the runtime and of Multus describe the pods that Multus attached.
+            - {name: cni-cache, mountPath: /var/lib/cni, readOnly: true}
       volumes:
+        - name: cni-cache
+          hostPath: {path: /var/lib/cni, type: DirectoryOrCreate}
         - name: namespaces
           hostPath: {path: /var/run/netns, type: DirectoryOrCreate}

@@ -40,7 +40,10 @@ spec:
     - expression: >-
         oldObject != null ||
         !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)) && variables.writesStatus
-      message: the node writes the annotation k8s.v1.cni.cncf.io/network-status; remove it from the pod's manifest or template
+      message: >-
+        the node writes the annotation k8s.v1.cni.cncf.io/network-status; remove it from the pod's manifest or template.
+        If kubectl replace --force has deleted the pod, create it again with:
+        kubectl annotate --local -f FILE k8s.v1.cni.cncf.io/network-status- -o yaml | kubectl create -f -
       reason: Forbidden
     - expression: oldObject == null || variables.writesStatus || variables.writesAllPods
       message: changing the annotation k8s.v1.cni.cncf.io/network-status needs permission to patch pods/status
