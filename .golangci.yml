@@ -110,10 +110,11 @@ linters:
           files:
             - "**/*.go"
             - "!**/internal/host/kernel/*.go"
+            - "!**/internal/host/nftables/*.go"
             - "!$test"
           deny:
             - pkg: github.com/vishvananda
-              desc: internal/host/kernel owns all netlink calls
+              desc: internal/host/kernel and internal/host/nftables own all netlink calls
   exclusions:
     generated: strict
     rules:

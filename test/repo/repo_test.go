@@ -269,10 +269,10 @@ func TestStateDBImports(t *testing.T) {
 	}
 }
 
-// TestNetlinkImports keeps netlink in internal/host/kernel.
+// TestNetlinkImports keeps netlink in internal/host/kernel and internal/host/nftables.
 func TestNetlinkImports(t *testing.T) {
 	for _, p := range packages(t) {
-		if p.relPath() == "internal/host/kernel" {
+		if p.relPath() == "internal/host/kernel" || p.relPath() == "internal/host/nftables" {
 			continue
 		}
 		for _, imp := range p.Imports {

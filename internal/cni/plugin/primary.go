@@ -11,6 +11,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/nftables"
 )
 
 // primaryGuard keeps a pod's primary network working across one change of its other networks. Its
@@ -55,7 +56,7 @@ func (g *primaryGuard) protect(present []result) error {
 		}
 	}
 	err := g.primary.Protect(want)
-	if errors.Is(err, kernel.ErrNoRules) || errors.Is(err, kernel.ErrNoMarks) {
+	if errors.Is(err, kernel.ErrNoRules) || errors.Is(err, nftables.ErrNoMarks) {
 		g.log.warn("keepPrimaryRoutes: connections to the pod's primary address may fail: " + err.Error())
 		return nil
 	}

@@ -19,11 +19,6 @@ func With(ns Namespace, f func(*Netns, *netlink.Handle) error) error {
 	return inside(ns, func(n *Netns) error { return f(n, n.handle) })
 }
 
-// SilenceFor starts a silence with another timeout.
-func SilenceFor(n *Netns, name string, timeout time.Duration) error {
-	return n.setSilent(name, true, timeout)
-}
-
 // YieldFor is Yield with another timeout.
 func YieldFor(n *Netns, name string, timeout time.Duration) error { return n.yield(name, timeout) }
 

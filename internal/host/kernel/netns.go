@@ -13,6 +13,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"github.com/weftnet/weft/internal/host/nftables"
 )
 
 // maxDumps limits retries of a dump that concurrent changes interrupt.
@@ -20,6 +22,8 @@ const maxDumps = 20
 
 // Netns is an open network namespace. It is safe for concurrent use.
 type Netns struct {
+	nftables.Tables
+
 	path   string
 	file   *os.File
 	handle *netlink.Handle
@@ -38,6 +42,7 @@ func OpenNetns(path string) (*Netns, error) {
 		return nil, fmt.Errorf("open network namespace: %w", err)
 	}
 	n := &Netns{path: path, file: file}
+	n.Tables = nftables.In(n.do)
 	openHandle := func() error {
 		n.handle, err = netlink.NewHandle(unix.NETLINK_ROUTE)
 		return err

@@ -13,6 +13,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/weftnet/weft/internal/host/nftables"
 )
 
 // These numbers identify Protect's routes and rules in running pods, so they must never change.
@@ -87,7 +89,7 @@ func (n *Netns) Primary(ifName string) (*Primary, error) {
 //   - Each cluster range that a wider secondary route covers gets a route through the primary network.
 //
 // It removes whatever an earlier call added that is no longer needed, unless a secondary link is missing
-// and may return with its routes. With ErrNoRules or ErrNoMarks, it did what the kernel supports.
+// and may return with its routes. With ErrNoRules or nftables.ErrNoMarks, it did what the kernel supports.
 func (p *Primary) Protect(want Protection) error {
 	main, own, err := p.ns.routeLists()
 	if err != nil {
@@ -149,9 +151,9 @@ func (p *Primary) steerReplies(old, routes routeList) error {
 	}
 	switch {
 	case len(steered) > 0:
-		return p.ns.markReplies(p.link.Index, steered)
+		return p.ns.MarkReplies(p.link.Index, steered)
 	case slices.ContainsFunc(old, tableRoute.isReply):
-		return p.ns.unmarkReplies()
+		return p.ns.UnmarkReplies()
 	}
 	return nil
 }
@@ -237,8 +239,8 @@ func replyRules(addrs []netip.Addr) (rules []netlink.Rule) {
 		rule.Table = replyTable
 		rule.Priority = replyPriority
 		marked := rule
-		marked.Mark = replyMark
-		marked.Mask = new(uint32(replyMark))
+		marked.Mark = nftables.ReplyMark
+		marked.Mask = new(uint32(nftables.ReplyMark))
 		rules = append(rules, marked)
 		if source := sourceFor(addr); source != nil {
 			toNode := rule

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/internal/eventually"
-	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
 
@@ -36,7 +35,7 @@ func TestKernelEndsSilenceByItself(t *testing.T) {
 	if err := send(); !errors.Is(err, syscall.EPERM) {
 		t.Errorf("got %v, want the packet dropped", err)
 	}
-	if err := kernel.SilenceFor(ns, "lo", 50*time.Millisecond); err != nil {
+	if err := ns.Silence("lo", 50*time.Millisecond); err != nil {
 		t.Fatal(err)
 	}
 	eventually.NoError(t, "the silence to expire", send)

@@ -1,40 +1,40 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-package kernel
+package nftables
 
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"slices"
 	"syscall"
 
-	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 )
 
-// nftSocket is a netfilter socket. It never blocks, because the kernel answers during each write.
-type nftSocket int
+// socket is a netfilter socket. It never blocks, because the kernel answers during each write.
+type socket int
 
-func (n *Netns) nftSocket() (s nftSocket, err error) {
-	err = n.do(func() error {
+func (t Tables) open() (s socket, err error) {
+	err = t.enter(func() error {
 		fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_NETFILTER)
-		s = nftSocket(fd)
+		s = socket(fd)
 		return err
 	})
 	return s, err
 }
 
-func (s nftSocket) close() { _ = unix.Close(int(s)) } // nothing is buffered
+func (s socket) close() { _ = unix.Close(int(s)) } // nothing is buffered
 
-func (s nftSocket) send(messages []byte) error {
+func (s socket) send(messages []byte) error {
 	return unix.Sendto(int(s), messages, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK})
 }
 
-// nftCommit applies the messages as one transaction.
-func (n *Netns) nftCommit(messages []byte) error {
-	s, err := n.nftSocket()
+// commit applies the messages as one transaction.
+func (t Tables) commit(messages []byte) error {
+	s, err := t.open()
 	if err != nil {
 		return err
 	}
@@ -42,8 +42,8 @@ func (n *Netns) nftCommit(messages []byte) error {
 	return s.commit(messages)
 }
 
-// commit is nftCommit. The kernel answers only with errors.
-func (s nftSocket) commit(messages []byte) error {
+// commit is Tables.commit. The kernel answers only with errors.
+func (s socket) commit(messages []byte) error {
 	header := []byte{unix.AF_UNSPEC, unix.NFNETLINK_V0, 0, unix.NFNL_SUBSYS_NFTABLES}
 	batch := slices.Concat(netlinkMessage(unix.NFNL_MSG_BATCH_BEGIN, 0, header), messages, netlinkMessage(unix.NFNL_MSG_BATCH_END, 0, header))
 	// A transaction is one write, which must fit the buffer. In a user namespace, net.core.wmem_max limits that.
@@ -68,15 +68,15 @@ func (s nftSocket) commit(messages []byte) error {
 
 func errnoOf(body []byte) error { return syscall.Errno(-int32(binary.NativeEndian.Uint32(body))) }
 
-// nftObject is a table, or an object in one.
-type nftObject struct {
+// object is a table, or an object in one.
+type object struct {
 	family uint8
 	attrs  map[int][]byte
 }
 
-func (o nftObject) text(attr int) string { return unix.ByteSliceToString(o.attrs[attr]) }
+func (o object) text(attr int) string { return unix.ByteSliceToString(o.attrs[attr]) }
 
-func (o nftObject) table() string { return o.text(unix.NFTA_TABLE_NAME) }
+func (o object) table() string { return o.text(unix.NFTA_TABLE_NAME) }
 
 func parseAttrs(b []byte) map[int][]byte {
 	parsed, _ := nl.ParseRouteAttr(b) // the kernel's attributes are well-formed
@@ -87,12 +87,19 @@ func parseAttrs(b []byte) map[int][]byte {
 	return all
 }
 
-// list returns the objects of one kind.
-func (s nftSocket) list(kind int, family uint8) ([]nftObject, error) {
-	return dump(func() ([]nftObject, error) { return s.get(kind, unix.NLM_F_DUMP, family) })
+// list returns the objects of one kind. It repeats a dump that a concurrent change interrupts.
+func (s socket) list(kind int, family uint8) (all []object, err error) {
+	const maxDumps = 20
+	for range maxDumps {
+		all, err = s.get(kind, unix.NLM_F_DUMP, family)
+		if !errors.Is(err, nl.ErrDumpInterrupted) {
+			return all, err
+		}
+	}
+	return nil, fmt.Errorf("interrupted %d times: %w", maxDumps, err)
 }
 
-func (s nftSocket) generation() (uint32, error) {
+func (s socket) generation() (uint32, error) {
 	answer, err := s.get(unix.NFT_MSG_GETGEN, unix.NLM_F_ACK, unix.NFPROTO_UNSPEC)
 	if err != nil {
 		return 0, err
@@ -101,7 +108,7 @@ func (s nftSocket) generation() (uint32, error) {
 }
 
 // get reads answers up to the end of a dump, or up to the acknowledgement.
-func (s nftSocket) get(kind, flags int, family uint8) (all []nftObject, interrupted error) {
+func (s socket) get(kind, flags int, family uint8) (all []object, interrupted error) {
 	const headerSize = 4 // struct nfgenmsg
 	if err := s.send(netlinkMessage(unix.NFNL_SUBSYS_NFTABLES<<8|kind, flags, []byte{family, unix.NFNETLINK_V0, 0, 0})); err != nil {
 		return nil, err
@@ -118,10 +125,10 @@ func (s nftSocket) get(kind, flags int, family uint8) (all []nftObject, interrup
 		}
 		for _, m := range messages {
 			if m.Header.Flags&unix.NLM_F_DUMP_INTR != 0 {
-				interrupted = netlink.ErrDumpInterrupted
+				interrupted = nl.ErrDumpInterrupted
 			}
 			if m.Header.Type != unix.NLMSG_DONE && m.Header.Type != unix.NLMSG_ERROR {
-				all = append(all, nftObject{m.Data[0], parseAttrs(m.Data[headerSize:])})
+				all = append(all, object{m.Data[0], parseAttrs(m.Data[headerSize:])})
 			} else if binary.NativeEndian.Uint32(m.Data) != 0 {
 				return nil, errnoOf(m.Data)
 			} else {

@@ -1,7 +1,7 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-package kernel
+package nftables
 
 import (
 	"encoding/binary"
@@ -23,8 +23,8 @@ const (
 
 // SetFilters replaces the namespace's filters in one transaction, and keeps their counters. Without links,
 // it removes the tables. It returns the FilterGeneration after the change.
-func (n *Netns) SetFilters(links []filter.Link) (generation uint32, err error) {
-	s, err := n.nftSocket()
+func (t Tables) SetFilters(links []filter.Link) (generation uint32, err error) {
+	s, err := t.open()
 	if err != nil {
 		return 0, err
 	}
@@ -53,9 +53,9 @@ func (n *Netns) SetFilters(links []filter.Link) (generation uint32, err error) {
 
 // RemoveFilters removes the namespace's filters. Unlike SetFilters, it leaves the table of
 // multi-networkpolicy-nftables, which may be taking over.
-func (n *Netns) RemoveFilters() error {
+func (t Tables) RemoveFilters() error {
 	for _, family := range []uint8{unix.NFPROTO_INET, unix.NFPROTO_BRIDGE} {
-		if err := n.nftCommit(nftMessage(unix.NFT_MSG_DELTABLE, family, filterTable)); err != nil && !errors.Is(err, unix.ENOENT) {
+		if err := t.commit(message(unix.NFT_MSG_DELTABLE, family, filterTable)); err != nil && !errors.Is(err, unix.ENOENT) {
 			return fmt.Errorf("remove nftables table %s: %w", filterTable, err)
 		}
 	}
@@ -63,16 +63,16 @@ func (n *Netns) RemoveFilters() error {
 }
 
 // filterBatch encodes the requests that turn the existing tables into those for the links of each family.
-func filterBatch(s nftSocket, links map[uint8][]filter.Link) (batch []byte, err error) {
+func filterBatch(s socket, links map[uint8][]filter.Link) (batch []byte, err error) {
 	tables, err := s.list(unix.NFT_MSG_GETTABLE, unix.NFPROTO_UNSPEC)
 	if err != nil {
 		return nil, err
 	}
 	exists := func(family uint8, name string) bool {
-		return slices.ContainsFunc(tables, func(o nftObject) bool { return o.family == family && o.table() == name })
+		return slices.ContainsFunc(tables, func(o object) bool { return o.family == family && o.table() == name })
 	}
 	if exists(unix.NFPROTO_INET, formerFilterTable) {
-		batch = nftDeleteTable(unix.NFPROTO_INET, formerFilterTable)
+		batch = deleteTable(unix.NFPROTO_INET, formerFilterTable)
 	}
 	for family, own := range links {
 		w := &filterWriter{family: family, batch: batch}
@@ -93,7 +93,7 @@ func filterBatch(s nftSocket, links map[uint8][]filter.Link) (batch []byte, err 
 }
 
 // empty deletes all but the counters and the base chains. Packets would pass while those are replaced.
-func (w *filterWriter) empty(s nftSocket) error {
+func (w *filterWriter) empty(s socket) error {
 	w.add(unix.NFT_MSG_DELRULE)
 	for _, kind := range []struct{ get, remove, name int }{
 		{unix.NFT_MSG_GETCHAIN, unix.NFT_MSG_DELCHAIN, unix.NFTA_CHAIN_NAME},
@@ -113,8 +113,8 @@ func (w *filterWriter) empty(s nftSocket) error {
 }
 
 // FilterGeneration returns a number that changes with any nftables rule of the namespace.
-func (n *Netns) FilterGeneration() (uint32, error) {
-	s, err := n.nftSocket()
+func (t Tables) FilterGeneration() (uint32, error) {
+	s, err := t.open()
 	if err != nil {
 		return 0, err
 	}
@@ -123,8 +123,8 @@ func (n *Netns) FilterGeneration() (uint32, error) {
 }
 
 // Dropped returns the packets that the filter of each link has dropped, by the direction of their connection.
-func (n *Netns) Dropped(links []filter.Link) ([][2]uint64, error) {
-	s, err := n.nftSocket()
+func (t Tables) Dropped(links []filter.Link) ([][2]uint64, error) {
+	s, err := t.open()
 	if err != nil {
 		return nil, err
 	}

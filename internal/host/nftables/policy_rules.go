@@ -1,7 +1,7 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-package kernel
+package nftables
 
 import (
 	"bytes"
@@ -50,7 +50,7 @@ type filterWriter struct {
 }
 
 func (w *filterWriter) add(kind int, attrs ...[]byte) {
-	w.batch = append(w.batch, nftMessage(kind, w.family, filterTable, attrs...)...)
+	w.batch = append(w.batch, message(kind, w.family, filterTable, attrs...)...)
 }
 
 func (w *filterWriter) chain(name string) {
@@ -58,13 +58,13 @@ func (w *filterWriter) chain(name string) {
 }
 
 func (w *filterWriter) rule(chain string, expressions ...[]byte) {
-	w.batch = append(w.batch, nftRule(w.family, filterTable, chain, expressions...)...)
+	w.batch = append(w.batch, appendRule(w.family, filterTable, chain, expressions...)...)
 }
 
 func (w *filterWriter) fill(links []filter.Link) {
 	w.add(unix.NFT_MSG_NEWTABLE)
 	for _, h := range hooks {
-		w.batch = append(w.batch, nftChain{w.family, filterTable, h.chain, "filter", h.number, uint32(h.priority)}.create()...)
+		w.batch = append(w.batch, baseChain{w.family, filterTable, h.chain, "filter", h.number, uint32(h.priority)}.create()...)
 	}
 	for _, l := range links {
 		for _, d := range filter.Directions() {
@@ -93,22 +93,19 @@ func sideName(link string, d filter.Direction) string { return link + "-" + d.St
 func (w *filterWriter) classify(link string, d filter.Direction) {
 	const (
 		stateRelated, stateNew = 1 << 2, 1 << 3
-		flagSYN, flagACK       = 0x02, 0x10
 		directionReply         = 1
 	)
 	chain := link + "-" + hooks[d].chain
 	state := func(bit uint32) []byte {
 		return hasBits(loadConntrack(unix.NFT_CT_STATE), binary.NativeEndian.AppendUint32(nil, bit))
 	}
-	name := make([]byte, unix.IFNAMSIZ)
-	copy(name, link)
 	w.chain(chain)
-	w.rule(hooks[d].chain, equals(loadMeta(hooks[d].link), name...), verdictFor(unix.NFT_JUMP, chain))
+	w.rule(hooks[d].chain, equals(loadMeta(hooks[d].link), nameKey(link)...), verdictFor(unix.NFT_JUMP, chain))
 	for _, match := range append(w.essentials(d), state(stateRelated)) {
 		w.rule(chain, match, accept())
 	}
 	tcp := isProtocol(unix.IPPROTO_TCP)
-	syn := slices.Concat(tcp, loadTransport(13, 1), equals(mask([]byte{flagSYN | flagACK}), flagSYN))
+	syn := opensTCP()
 	either := hasBits(loadConntrack(unix.NFT_CT_LABELS), labelBits(eitherLabel))
 	w.answer(chain+"-answer", link, d)
 	w.rule(chain, syn, asRequest(link, d))
@@ -153,7 +150,8 @@ func (w *filterWriter) essentials(d filter.Direction) [][]byte {
 	all := [][]byte{isProtocol(unix.IPPROTO_IGMP), between(icmpType, []byte{mldQuery}, []byte{redirect}), equals(icmpType, mldReport2)}
 	for _, f := range ipFamilies {
 		ports := [...][]byte{be16(f.dhcpServer), be16(f.dhcpClient)}
-		all = append(all, slices.Concat(isProtocol(unix.IPPROTO_UDP), equals(loadTransport(0, 4), slices.Concat(ports[d], ports[1-d])...), isEtherType(f.etherType)))
+		hasPorts := equals(loadTransport(0, 4), slices.Concat(ports[d], ports[1-d])...)
+		all = append(all, slices.Concat(isProtocol(unix.IPPROTO_UDP), hasPorts, isEtherType(f.etherType)))
 	}
 	if w.family == unix.NFPROTO_BRIDGE { // QEMU announces a migrated VM with RARP
 		all = append(all, isEtherType(unix.ETH_P_ARP), isEtherType(unix.ETH_P_RARP))
@@ -215,7 +213,8 @@ func (w *filterWriter) set(f ipFamily, ranges filter.Ranges) (name string) {
 	addresses, hashed := fewAddresses(ranges)
 	kind := numberAttr(unix.NFTA_SET_FLAGS, unix.NFT_SET_INTERVAL)
 	if hashed {
-		ranges, kind = addresses, nested(unix.NFTA_SET_DESC, numberAttr(unix.NFTA_SET_DESC_SIZE, uint32(len(addresses))))
+		ranges = addresses
+		kind = nested(unix.NFTA_SET_DESC, numberAttr(unix.NFTA_SET_DESC_SIZE, uint32(len(addresses))))
 	}
 	w.add(unix.NFT_MSG_NEWSET, stringAttr(unix.NFTA_SET_NAME, name), numberAttr(unix.NFTA_SET_ID, w.sets), kind,
 		numberAttr(unix.NFTA_SET_KEY_TYPE, f.setType), numberAttr(unix.NFTA_SET_KEY_LEN, f.size))

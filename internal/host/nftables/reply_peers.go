@@ -1,7 +1,7 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-package kernel
+package nftables
 
 import (
 	"net"
@@ -30,7 +30,6 @@ func (h heading) offsets(source, size uint32) (peer, own uint32) {
 // replyFamily describes an IP version to the rules that recognize replies.
 type replyFamily struct {
 	ipFamily
-	family                       Family
 	suffix                       string // of its sets and chains
 	netfilter                    uint8
 	icmp, echoRequest, echoReply uint8
@@ -40,8 +39,8 @@ type replyFamily struct {
 }
 
 var replyFamilies = [...]replyFamily{
-	{ipFamily: ipFamilies[0], family: IPv4, suffix: "4", netfilter: unix.NFPROTO_IPV4, icmp: unix.IPPROTO_ICMP, echoRequest: 8, echoReply: 0, nearBits: 16},
-	{ipFamily: ipFamilies[1], family: IPv6, suffix: "6", netfilter: unix.NFPROTO_IPV6, icmp: unix.IPPROTO_ICMPV6, echoRequest: 128, echoReply: 129, nearBits: 48},
+	{ipFamily: ipFamilies[0], suffix: "4", netfilter: unix.NFPROTO_IPV4, icmp: unix.IPPROTO_ICMP, echoRequest: 8, echoReply: 0, nearBits: 16},
+	{ipFamily: ipFamilies[1], suffix: "6", netfilter: unix.NFPROTO_IPV6, icmp: unix.IPPROTO_ICMPV6, echoRequest: 128, echoReply: 129, nearBits: 48},
 }
 
 // peerSets is what the table remembers for one IP version.

@@ -1,7 +1,7 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-package kernel
+package nftables
 
 import (
 	"slices"
@@ -10,32 +10,32 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// nftChain is a base chain.
-type nftChain struct {
+// baseChain is a base chain.
+type baseChain struct {
 	family            uint8
 	table, name, kind string
 	hook, priority    uint32
 }
 
 // create encodes the request that creates the chain, unless it exists.
-func (c nftChain) create() []byte {
-	return nftMessage(unix.NFT_MSG_NEWCHAIN, c.family, c.table, stringAttr(unix.NFTA_CHAIN_NAME, c.name), stringAttr(unix.NFTA_CHAIN_TYPE, c.kind),
+func (c baseChain) create() []byte {
+	return message(unix.NFT_MSG_NEWCHAIN, c.family, c.table, stringAttr(unix.NFTA_CHAIN_NAME, c.name), stringAttr(unix.NFTA_CHAIN_TYPE, c.kind),
 		nested(unix.NFTA_CHAIN_HOOK, numberAttr(unix.NFTA_HOOK_HOOKNUM, c.hook), numberAttr(unix.NFTA_HOOK_PRIORITY, c.priority)))
 }
 
 // withRule encodes the requests that create the chain and its only rule.
-func (c nftChain) withRule(expressions ...[]byte) []byte {
-	return slices.Concat(c.create(), nftRule(c.family, c.table, c.name, expressions...))
+func (c baseChain) withRule(expressions ...[]byte) []byte {
+	return slices.Concat(c.create(), appendRule(c.family, c.table, c.name, expressions...))
 }
 
-// nftRule encodes the request that appends a rule to a chain.
-func nftRule(family uint8, table, chain string, expressions ...[]byte) []byte {
-	return nftMessage(unix.NFT_MSG_NEWRULE, family, table, stringAttr(unix.NFTA_RULE_CHAIN, chain), nested(unix.NFTA_RULE_EXPRESSIONS, expressions...))
+// appendRule encodes the request that appends a rule to a chain.
+func appendRule(family uint8, table, chain string, expressions ...[]byte) []byte {
+	return message(unix.NFT_MSG_NEWRULE, family, table, stringAttr(unix.NFTA_RULE_CHAIN, chain), nested(unix.NFTA_RULE_EXPRESSIONS, expressions...))
 }
 
-// nftDeleteTable creates the table first, because deleting a missing one would fail the transaction.
-func nftDeleteTable(family uint8, table string) []byte {
-	return slices.Concat(nftMessage(unix.NFT_MSG_NEWTABLE, family, table), nftMessage(unix.NFT_MSG_DELTABLE, family, table))
+// deleteTable creates the table first, because deleting a missing one would fail the transaction.
+func deleteTable(family uint8, table string) []byte {
+	return slices.Concat(message(unix.NFT_MSG_NEWTABLE, family, table), message(unix.NFT_MSG_DELTABLE, family, table))
 }
 
 func expression(name string, data ...[]byte) []byte {
@@ -57,8 +57,8 @@ func immediate(register uint32, data []byte) []byte {
 	return expression("immediate", numberAttr(unix.NFTA_IMMEDIATE_DREG, register), nested(unix.NFTA_IMMEDIATE_DATA, data))
 }
 
-// nftMessage encodes a request about a table or an object in it. All name the table in attribute 1.
-func nftMessage(kind int, family uint8, table string, attrs ...[]byte) []byte {
+// message encodes a request about a table or an object in it. All name the table in attribute 1.
+func message(kind int, family uint8, table string, attrs ...[]byte) []byte {
 	flags := unix.NLM_F_CREATE | unix.NLM_F_APPEND
 	if slices.Contains([]int{unix.NFT_MSG_DELTABLE, unix.NFT_MSG_DELCHAIN, unix.NFT_MSG_DELRULE, unix.NFT_MSG_DELSET}, kind) {
 		flags = 0

@@ -1,7 +1,7 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-package kernel
+package nftables
 
 import (
 	"encoding/binary"
@@ -21,8 +21,8 @@ import (
 
 const (
 	replyFilter = "weft-primary"
-	// replyMark is a bit outside those that WireGuard, Tailscale and Istio test.
-	replyMark = 0x10000000
+	// ReplyMark is the bit that a routing rule must match. WireGuard, Tailscale and Istio do not test it.
+	ReplyMark = 0x10000000
 
 	// maxPeers is the capacity of each set. The kernel preallocates for its lower 16 bits, which are 0.
 	maxPeers = 1 << 17
@@ -40,17 +40,17 @@ const (
 // ErrNoMarks means that the kernel rejected the nftables rules that recognize replies.
 var ErrNoMarks = errors.New("the kernel does not support nftables with dynamic sets")
 
-// markReplies gives replyMark to the packets from addrs that are about to leave through another link,
+// MarkReplies gives ReplyMark to the packets from addrs that are about to leave through another link,
 // although they answer a peer on this one. The sets survive a repeated call.
-func (n *Netns) markReplies(link int, addrs []netip.Addr) error {
-	if err := n.writeReplyFilter(link, addrs); err != nil {
+func (t Tables) MarkReplies(link int, addrs []netip.Addr) error {
+	if err := t.writeReplyFilter(link, addrs); err != nil {
 		return fmt.Errorf("%w: write table %s: %w", ErrNoMarks, replyFilter, err)
 	}
 	return nil
 }
 
-func (n *Netns) writeReplyFilter(link int, addrs []netip.Addr) error {
-	s, err := n.nftSocket()
+func (t Tables) writeReplyFilter(link int, addrs []netip.Addr) error {
+	s, err := t.open()
 	if err != nil {
 		return err
 	}
@@ -60,17 +60,18 @@ func (n *Netns) writeReplyFilter(link int, addrs []netip.Addr) error {
 		return err
 	}
 	w := &replyWriter{link: binary.NativeEndian.AppendUint32(nil, uint32(link))}
-	if slices.ContainsFunc(sets, func(o nftObject) bool { return o.table() == replyFilter }) {
-		w.add(nftMessage(unix.NFT_MSG_DELRULE, unix.NFPROTO_INET, replyFilter))
+	if slices.ContainsFunc(sets, func(o object) bool { return o.table() == replyFilter }) {
+		w.add(message(unix.NFT_MSG_DELRULE, unix.NFPROTO_INET, replyFilter))
 	} else {
-		w.add(nftDeleteTable(unix.NFPROTO_INET, replyFilter)) // that of version 0.4.0 has no sets, and other chains
+		w.add(deleteTable(unix.NFPROTO_INET, replyFilter)) // that of version 0.4.0 has no sets, and other chains
 	}
 	w.fill(addrs)
 	return s.commit(w.batch)
 }
 
-func (n *Netns) unmarkReplies() error {
-	if err := n.nftCommit(nftDeleteTable(unix.NFPROTO_INET, replyFilter)); err != nil {
+// UnmarkReplies removes what MarkReplies wrote, if anything.
+func (t Tables) UnmarkReplies() error {
+	if err := t.commit(deleteTable(unix.NFPROTO_INET, replyFilter)); err != nil {
 		return fmt.Errorf("%w: delete table %s: %w", ErrNoMarks, replyFilter, err)
 	}
 	return nil
@@ -85,7 +86,7 @@ type replyWriter struct {
 func (w *replyWriter) add(request []byte) { w.batch = append(w.batch, request...) }
 
 func (w *replyWriter) createChain(name string) {
-	w.add(nftMessage(unix.NFT_MSG_NEWCHAIN, unix.NFPROTO_INET, replyFilter, stringAttr(unix.NFTA_CHAIN_NAME, name)))
+	w.add(message(unix.NFT_MSG_NEWCHAIN, unix.NFPROTO_INET, replyFilter, stringAttr(unix.NFTA_CHAIN_NAME, name)))
 }
 
 // chain creates a chain for one IP version, and returns the function that appends its rules. Each rule
@@ -96,11 +97,11 @@ func (w *replyWriter) chain(f replyFamily, name string) func(expressions ...[]by
 }
 
 func (w *replyWriter) rule(chain string, expressions ...[]byte) {
-	w.add(nftRule(unix.NFPROTO_INET, replyFilter, chain, expressions...))
+	w.add(appendRule(unix.NFPROTO_INET, replyFilter, chain, expressions...))
 }
 
 func (w *replyWriter) hook(name, kind string, hook uint32, priority int32) {
-	w.add(nftChain{family: unix.NFPROTO_INET, table: replyFilter, name: name, kind: kind, hook: hook, priority: uint32(priority)}.create())
+	w.add(baseChain{family: unix.NFPROTO_INET, table: replyFilter, name: name, kind: kind, hook: hook, priority: uint32(priority)}.create())
 }
 
 // onPrimary compares the packet's incoming or outgoing link with the primary link.
@@ -113,13 +114,13 @@ func (w *replyWriter) fill(addrs []netip.Addr) {
 		first = -500 // before the pod's own chains
 		last  = 300  // after them, so that their drops, redirects and marks have taken effect
 	)
-	w.add(nftMessage(unix.NFT_MSG_NEWTABLE, unix.NFPROTO_INET, replyFilter))
+	w.add(message(unix.NFT_MSG_NEWTABLE, unix.NFPROTO_INET, replyFilter))
 	w.hook("input", "filter", unix.NF_INET_LOCAL_IN, last)
 	w.hook("output", "route", unix.NF_INET_LOCAL_OUT, last)
 	w.hook("postrouting", "filter", unix.NF_INET_POST_ROUTING, first)
 	w.reply()
 	for _, f := range replyFamilies {
-		own := slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool { return FamilyOf(a) != f.family })
+		own := slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool { return len(a.AsSlice()) != int(f.size) })
 		if len(own) == 0 {
 			continue
 		}
@@ -141,7 +142,7 @@ func (w *replyWriter) fill(addrs []netip.Addr) {
 // keeps their gateway and MTU.
 func (w *replyWriter) reply() {
 	w.createChain("reply")
-	w.rule("reply", w.onPrimary(unix.NFT_META_OIF, unix.NFT_CMP_NEQ), changeMark(replyMark, replyMark))
+	w.rule("reply", w.onPrimary(unix.NFT_META_OIF, unix.NFT_CMP_NEQ), changeMark(ReplyMark, ReplyMark))
 }
 
 // arrive adds the chain that learns peers from the packets for a primary address.
@@ -212,11 +213,11 @@ func (w *replyWriter) marked(f replyFamily) {
 		rule(w.onPrimary(unix.NFT_META_OIF, unix.NFT_CMP_NEQ), datagram, f.sets(departing).opened.update(briefly))
 	}
 	// The pod's later chains expect their own mark.
-	rule(changeMark(replyMark, 0))
+	rule(changeMark(ReplyMark, 0))
 	// TCP took its segment size from the route that the mark has overridden.
 	rule(clampSegmentSize())
 }
 
 func hasReplyMark() []byte {
-	return hasBits(loadMeta(unix.NFT_META_MARK), binary.NativeEndian.AppendUint32(nil, replyMark))
+	return hasBits(loadMeta(unix.NFT_META_MARK), binary.NativeEndian.AppendUint32(nil, ReplyMark))
 }

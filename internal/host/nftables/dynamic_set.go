@@ -1,7 +1,7 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-package kernel
+package nftables
 
 import (
 	"encoding/binary"
@@ -63,7 +63,7 @@ func (s dynamicSet) create(family uint8, table string, capacity uint32) []byte {
 	if len(s.key) == 1 { // only a concatenation is padded
 		length = s.key[0].size
 	}
-	return nftMessage(unix.NFT_MSG_NEWSET, family, table, stringAttr(unix.NFTA_SET_NAME, s.name),
+	return message(unix.NFT_MSG_NEWSET, family, table, stringAttr(unix.NFTA_SET_NAME, s.name),
 		numberAttr(unix.NFTA_SET_ID, 0), // rules use the name
 		numberAttr(unix.NFTA_SET_FLAGS, unix.NFT_SET_TIMEOUT|unix.NFT_SET_EVAL),
 		numberAttr(unix.NFTA_SET_KEY_TYPE, dataType), numberAttr(unix.NFTA_SET_KEY_LEN, length),

@@ -1,0 +1,15 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+// Package nftables writes Weft's tables in a pod: those of network policies, of replies on the primary network,
+// and of migrating VMs. It encodes the netlink requests itself, so that nodes need no nft(8). Its tests are in
+// package kernel, which provides the namespaces and links through which they send packets.
+package nftables
+
+// Tables is the ruleset of one network namespace.
+type Tables struct {
+	enter func(f func() error) error
+}
+
+// In returns the tables of the namespace in which enter runs its argument.
+func In(enter func(f func() error) error) Tables { return Tables{enter: enter} }
