@@ -22,8 +22,9 @@ func BenchmarkForwarding(b *testing.B) {
 	all := workloads()
 	w := all[slices.IndexFunc(all, func(w workload) bool { return w.name == "router-without-nat" })]
 	routed := primaries()[1]
-	nodes := []*node{startMultus(b, routed), startWeft(b, "weft", routed, nil)}
-	createNetworks(b)
+	weftNode := startWeft(b, "weft", routed, nil)
+	createNetworks(b) // before Multus starts, which fails an ADD while its cache lags
+	nodes := []*node{startMultus(b, routed), weftNode}
 	senders := make([]net.PacketConn, len(nodes))
 	target := &net.UDPAddr{IP: net.ParseIP(internet()[0]), Port: 9}
 	for i, n := range nodes {

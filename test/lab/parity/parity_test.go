@@ -45,8 +45,8 @@ func TestOnlyDocumentedDifferences(t *testing.T) {
 			c := &comparison{table: readTable(t), shown: map[string]bool{}}
 			c.weft = startWeft(t, "weft", p, nil)
 			c.switchedOff = startWeft(t, "off", p, c.table)
+			createNetworks(t) // before Multus starts, which fails an ADD while its cache lags
 			c.multus = startMultus(t, p)
-			createNetworks(t)
 			c.runWorkloads(t)
 			t.Run("damaged", c.detectDamage)
 		})
