@@ -14,7 +14,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 
+	"github.com/weftnet/weft/internal/cni/netstatus"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/selection"
 	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/ipam/lease"
@@ -137,8 +139,17 @@ func podsOf(c *lease.Claim) (rest.Query, bool) {
 // mayUse is false only if a pod runs, and neither requests nor reports a NAD with the name of one of the
 // networks. A ResourceClaim can name a NAD too.
 func mayUse(pod *corev1.Pod, networks []lease.Network) bool {
-	status := pod.Annotations[plan.StatusAnnotation]
-	words := strings.FieldsFunc(status+" "+pod.Annotations[plan.NetworksAnnotation], func(r rune) bool { return strings.ContainsRune("\" ,/@\t\r\n", r) })
-	return pod.Status.Phase != corev1.PodRunning || status == "" || len(pod.Spec.ResourceClaims) > 0 ||
-		slices.ContainsFunc(networks, func(n lease.Network) bool { return slices.Contains(words, path.Base(n.Name)) })
+	entries, _ := netstatus.Parse(pod.Annotations) // a malformed annotation has none
+	requests, _, err := selection.Lenient(pod.Annotations[plan.NetworksAnnotation])
+	if pod.Status.Phase != corev1.PodRunning || len(entries) == 0 || err != nil || len(pod.Spec.ResourceClaims) > 0 {
+		return true
+	}
+	var names []string
+	for _, e := range entries {
+		names = append(names, path.Base(e.Name))
+	}
+	for _, r := range requests {
+		names = append(names, r.Name)
+	}
+	return slices.ContainsFunc(networks, func(n lease.Network) bool { return slices.Contains(names, path.Base(n.Name)) })
 }

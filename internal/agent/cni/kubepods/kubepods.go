@@ -12,11 +12,12 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
+	"slices"
 
 	"github.com/weftnet/weft/internal/agent/cni/applier"
 	"github.com/weftnet/weft/internal/agent/cni/linkwatch"
 	"github.com/weftnet/weft/internal/agent/cni/podstatus"
+	"github.com/weftnet/weft/internal/cni/netstatus"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/planner/cached"
@@ -70,7 +71,7 @@ func (p Pods) Running(pod planner.PodRef) (linkwatch.Pod, bool) {
 func (p Pods) Unreported() []applier.UnreportedPod {
 	var all []applier.UnreportedPod
 	for _, row := range p.Cluster.Pods() {
-		if row.IP == "" || row.HostNetwork || row.Terminal || row.Deleting || strings.Contains(row.Annotations[plan.StatusAnnotation], `"`+row.IP+`"`) {
+		if row.IP == "" || row.HostNetwork || row.Terminal || row.Deleting || reportsOwnAddress(row) {
 			continue
 		}
 		ownPrimary := row.Annotations[plan.DefaultNetworkAnnotation] != ""
@@ -79,6 +80,11 @@ func (p Pods) Unreported() []applier.UnreportedPod {
 		}
 	}
 	return all
+}
+
+func reportsOwnAddress(pod *informers.Pod) bool {
+	entries, _ := netstatus.Parse(pod.Annotations) // a malformed annotation has none
+	return slices.ContainsFunc(entries, func(e netstatus.Entry) bool { return slices.Contains(e.IPs, pod.IP) })
 }
 
 // Status implements podstatus.Pods.
