@@ -102,9 +102,13 @@ func parse(args []string) (options, error) {
 			o.overrides.Kubeconfig = kubeconfig
 		case "enable-network-driver", "enable-cilium-network-driver":
 			o.overrides.EnableNetworkDriver = &driver
-		case "source", "plugins", "force":
-			if of := map[string]string{"source": "install", "plugins": "install", "force": "uninstall"}[f.Name]; of != o.command {
-				err = fmt.Errorf("flag --%s belongs to weft-agent %s", f.Name, of)
+		case "source", "plugins":
+			if o.command != "install" {
+				err = fmt.Errorf("flag --%s belongs to weft-agent install", f.Name)
+			}
+		case "force":
+			if o.command != "uninstall" {
+				err = fmt.Errorf("flag --%s belongs to weft-agent uninstall", f.Name)
 			}
 		}
 	})

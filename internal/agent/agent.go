@@ -201,7 +201,8 @@ func (a *Agent) Run(ctx context.Context) error {
 	if err := os.MkdirAll(a.cfg.SocketDir, socketDirMode); err != nil {
 		return fmt.Errorf("create socketDir: %w", err)
 	}
-	if a.takeoverErr = addresses.EndTakeover(a.cfg); a.takeoverErr != nil {
+	a.takeoverErr = addresses.EndTakeover(a.cfg)
+	if a.takeoverErr != nil {
 		a.log.Warn("cannot turn off the takeover of whereabouts networks", "error", a.takeoverErr)
 	}
 	g := newGroup(ctx, a.log)

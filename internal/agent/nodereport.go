@@ -47,7 +47,8 @@ func (a *Agent) nodeReport() nodereport.Report {
 		links := a.links.State()
 		r.Bridges, r.DownLinks = links.Bridges, links.Down
 	}
-	if r.Policy = a.policy != nil; r.Policy && len(r.Problems) == 0 {
+	r.Policy = a.policy != nil
+	if r.Policy && len(r.Problems) == 0 {
 		if err := a.policy.Err(); err != nil {
 			r.Problems = append(r.Problems, cnierr.Bound("pods with secondary networks cannot start without their policies: "+err.Error(), cnierr.MaxText))
 		}

@@ -80,7 +80,11 @@ func (k *keys) fill(flat *keys) {
 }
 
 // forWhereabouts clears the keys that whereabouts does not have, so that a takeover changes no range.
-func (k *rangeKeys) forWhereabouts() { k.Subnet, k.RangeStart, k.RangeEnd = "", "", "" }
+func (k *rangeKeys) forWhereabouts() {
+	k.Subnet = ""
+	k.RangeStart = ""
+	k.RangeEnd = ""
+}
 
 func fillList[T any](list *[]T, from []T) {
 	if len(*list) == 0 {

@@ -124,7 +124,9 @@ func (c *Config) ForAnyNode() *Config {
 // ForNode returns the configuration for a node with the given labels. The error is a *Problem.
 func (c *Config) ForNode(labels map[string]string) (*Config, error) {
 	own := c.ForAnyNode()
-	own.Ranges, own.Fields, own.nextHops = slices.Clone(c.Ranges), slices.Clone(c.Fields), slices.Clone(c.nextHops)
+	own.Ranges = slices.Clone(c.Ranges)
+	own.Fields = slices.Clone(c.Fields)
+	own.nextHops = slices.Clone(c.nextHops)
 	for i, set := range c.members {
 		here := slices.DeleteFunc(slices.Clone(set), func(m member) bool { return !m.nodes.Matches(labels) })
 		if len(here) == 0 {

@@ -82,7 +82,8 @@ func (p *parser) ranges(k *keys) {
 	}
 	all := slices.Concat(sets...)
 	for _, e := range all {
-		if e.Part = p.bounds(e, shared); e.Part.Subnet.IsValid() {
+		e.Part = p.bounds(e, shared)
+		if e.Part.Subnet.IsValid() {
 			e.Part.Gateway = p.gatewayOf(e, e == top, gateway)
 		}
 		if p.needsGateway {

@@ -107,7 +107,9 @@ func Parse(o *Object) *Policy {
 	var err error
 	if p.selector, err = metav1.LabelSelectorAsSelector(&spec.PodSelector); err != nil {
 		p.report(rule.InvalidPolicy, "spec.podSelector", "%v; the policy selects every pod of its namespace and allows nothing", err)
-		p.selector, spec.Ingress, spec.Egress = labels.Everything(), nil, nil
+		p.selector = labels.Everything()
+		spec.Ingress = nil
+		spec.Egress = nil
 	}
 	for i, r := range spec.Ingress {
 		p.addRule(filter.Ingress, i, r.From, r.Ports)

@@ -109,7 +109,9 @@ func (v *View) Pods() []debug.Pod {
 	pod := func(uid, namespace, name string) *debug.Pod {
 		p := known[uid]
 		if p != nil {
-			uid, namespace, name = p.UID, p.Namespace, p.Name
+			uid = p.UID
+			namespace = p.Namespace
+			name = p.Name
 		}
 		d := byUID[uid]
 		if d == nil {

@@ -58,7 +58,8 @@ func Cluster(ctx context.Context, api *rest.Client) (*Report, error) {
 		d.preflight(ctx)
 	}
 	listed := d.listNetworks(ctx)
-	if pods := d.checkPods(ctx); listed {
+	pods := d.checkPods(ctx)
+	if listed {
 		d.lintObjects(ctx, lint.Objects{NADs: d.nads, Pods: pods, Policies: d.checkPolicies(ctx)})
 	}
 	if !d.checkRemoval() { // the agents then report nothing
@@ -152,7 +153,8 @@ func (d *clusterDoctor) checkPods(ctx context.Context) []rest.Object {
 	var incomplete []string
 	for _, o := range objects {
 		p := get.ParsePod(o)
-		if d.pods = append(d.pods, p); !p.Complete {
+		d.pods = append(d.pods, p)
+		if !p.Complete {
 			incomplete = append(incomplete, p.Namespace+"/"+p.Name)
 		}
 	}

@@ -362,7 +362,9 @@ const (
 
 // compareDefault checks that Multus' default network is the one Weft would use.
 func (m *migration) compareDefault(check, path, name string) {
-	cluster, other, ok := m.keys.Text("clusterNetwork"), "", true
+	cluster := m.keys.Text("clusterNetwork")
+	other := ""
+	ok := true
 	base := filepath.Base(cluster)
 	switch {
 	case m.file == "":

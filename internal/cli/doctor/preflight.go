@@ -26,7 +26,9 @@ import (
 // preflight checks a cluster that has no agents.
 func (d *clusterDoctor) preflight(ctx context.Context) {
 	d.info("install", "no weft-agent pod exists; checking whether Weft can be installed")
-	byRuntime, byPlatform, byKubelet := map[string][]string{}, map[string][]string{}, map[string][]string{}
+	byRuntime := map[string][]string{}
+	byPlatform := map[string][]string{}
+	byKubelet := map[string][]string{}
 	for _, node := range d.nodes {
 		if problem := cluster.NodeProblem(&node); problem != "" {
 			d.addAt(ResultFault, "nodes", "node "+node.Name, "", problem, "make the node ready first; Weft needs a working primary CNI plugin")

@@ -71,7 +71,8 @@ func (d *Diagnosis) fail(f *Failure) {
 		d.Others = append(d.Others, f)
 		return
 	}
-	if d.Failure = f; d.State == complete {
+	d.Failure = f
+	if d.State == complete {
 		d.State = broken
 	}
 }

@@ -182,8 +182,13 @@ func combine(planned *lint.Explanation, d *Diagnosis) *Explanation {
 	pod := &e.Pods[0]
 	if d.Failure == nil && d.State == waiting && len(pod.Faults) > 0 { // no event yet, or it has expired
 		f := pod.Faults[0]
-		id := map[rule.ID]cause.ID{rule.MissingNetwork: cause.NetworkMissing, rule.MissingPlugin: cause.PluginMissing}[f.Rule]
-		d.Failure = newFailure(cmp.Or(id, cause.InvalidNetworks), (&cnierr.Error{Object: f.Object, Field: f.Field, Text: f.Text}).Error())
+		id := cause.InvalidNetworks
+		if f.Rule == rule.MissingNetwork {
+			id = cause.NetworkMissing
+		} else if f.Rule == rule.MissingPlugin {
+			id = cause.PluginMissing
+		}
+		d.Failure = newFailure(id, (&cnierr.Error{Object: f.Object, Field: f.Field, Text: f.Text}).Error())
 	}
 	switch warnings := len(pod.Warnings) + len(d.Warnings); {
 	case d.State == complete && len(pod.Faults) > 0:

@@ -231,8 +231,14 @@ func (p *PodPlan) decide(d plan.Decision, source *Source) {
 
 // fill copies the fields that only a complete plan has.
 func (a *Attachment) fill(p debug.Planned) {
-	a.Network, a.Interface, a.Plugins, a.ipam = p.Network, p.Interface, append([]string{}, p.Plugins...), p.IPAM
-	a.RuntimeConfig, a.Args, a.Gateways, a.Device = p.RuntimeConfig, p.Args, p.Gateways, p.Device
+	a.Network = p.Network
+	a.Interface = p.Interface
+	a.Plugins = append([]string{}, p.Plugins...)
+	a.ipam = p.IPAM
+	a.RuntimeConfig = p.RuntimeConfig
+	a.Args = p.Args
+	a.Gateways = p.Gateways
+	a.Device = p.Device
 }
 
 func newPodPlan(namespace, name string) PodPlan {

@@ -42,7 +42,9 @@ func Live(api reader, conf string) (*World, error) {
 	}
 	w.index()
 	w.configure()
-	w.live, w.stored, w.offNode = &live{api: api}, true, true
+	w.live = &live{api: api}
+	w.stored = true
+	w.offNode = true
 	return w, nil
 }
 

@@ -157,7 +157,8 @@ func (o *Objects) Add(set *manifests.Set, m manifests.Object) error {
 		p.Namespace = planned.Namespace
 		p.Name = planned.Name
 		p.Annotations = planned.Annotations
-		switch _, name, _ := strings.Cut(planned.Name, "."); m.Kind {
+		_, name, _ := strings.Cut(planned.Name, ".")
+		switch m.Kind {
 		case "VirtualMachine", "VirtualMachineInstance":
 			p.Labels = launcherLabels(&p, name)
 		case "VirtualMachineInstanceReplicaSet":

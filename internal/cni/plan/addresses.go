@@ -64,7 +64,8 @@ func (p *planner) resolveIPAM(r *resolved, object, prefix string) {
 		case seen:
 			p.ipamErrorf(a, "ipam", "Weft allocates addresses for only one plugin of a network; use ipRanges for several addresses")
 		default:
-			if a.conf = p.parseIPAM(a, plugin); a.conf != nil {
+			a.conf = p.parseIPAM(a, plugin)
+			if a.conf != nil {
 				r.addressing = a
 			}
 		}
@@ -149,14 +150,19 @@ func (p *planner) requestAddresses() {
 			p.draftErrorf(s, field, "network %s: %w", s.Network, err)
 			continue
 		}
-		request.Network, request.CNIName, request.Interface, request.Claim = s.Network, s.Conf.Name, s.IfName, p.claim(i)
-		if request.VM = p.forVM(s); request.VM && p.repeatsClaim(request.Claim) {
+		request.Network = s.Network
+		request.CNIName = s.Conf.Name
+		request.Interface = s.IfName
+		request.Claim = p.claim(i)
+		request.VM = p.forVM(s)
+		if request.VM && p.repeatsClaim(request.Claim) {
 			request.Claim, request.Sticky = "", true
 		}
 		s.IPAM, s.IPAMPlugin = &request, s.addressing.plugin
 		p.clearIPAM(s)
 		p.explainAddresses(s, conf)
-		if size += confBytes(&s.Attachment); size > MaxConfs {
+		size += confBytes(&s.Attachment)
+		if size > MaxConfs {
 			return // checkSize reports it
 		}
 	}

@@ -43,7 +43,8 @@ func config(object string, err error, node *v2alpha1.CiliumNetworkDriverNodeConf
 		}
 		for j, manager := range p.Filter.DeviceManagers {
 			var why string
-			switch m := node.DeviceManagerConfigs; manager {
+			m := node.DeviceManagerConfigs
+			switch manager {
 			case "sr-iov", "dummy", "host-nic":
 				continue
 			case "rdma":

@@ -87,7 +87,9 @@ func (c VFChange) Apply(vf VF) VF {
 		vf.MAC = c.MAC
 	}
 	if c.VLAN != nil {
-		if vf.VLAN, vf.QinQ = *c.VLAN, c.QinQ; vf.VLAN == 0 {
+		vf.VLAN = *c.VLAN
+		vf.QinQ = c.QinQ
+		if vf.VLAN == 0 {
 			vf.QoS, vf.QinQ = 0, false
 		}
 	}

@@ -50,7 +50,9 @@ func (t *LinkTable) Update() (map[int]*HostLink, error) {
 		return nil, fmt.Errorf("watch the host's links: %w", err)
 	}
 	if changed[0] || time.Since(t.listed) >= relistInterval {
-		changed, t.links, t.listed = map[int]bool{0: true}, map[int]*HostLink{}, time.Now()
+		changed = map[int]bool{0: true}
+		t.links = map[int]*HostLink{}
+		t.listed = time.Now()
 	}
 	for index := range changed {
 		delete(t.links, index)
@@ -101,7 +103,8 @@ func (t *LinkTable) Collect() {
 func (t *LinkTable) read(index int) error {
 	answers, err := dump(func() ([][]byte, error) {
 		request, header := nl.NewNetlinkRequest(unix.RTM_GETLINK, 0), nl.NewIfInfomsg(unix.AF_UNSPEC)
-		if header.Index = int32(index); index == 0 {
+		header.Index = int32(index)
+		if index == 0 {
 			request.Flags |= unix.NLM_F_DUMP
 		}
 		request.AddData(header)

@@ -98,7 +98,9 @@ func basicLink(l netlink.Link) Link {
 
 func (n *Netns) toLink(l netlink.Link, addrs []netlink.Addr) Link {
 	attrs, link := l.Attrs(), basicLink(l)
-	link.PCI, link.PermMAC, link.Flags = n.pciOf(l), attrs.PermHWAddr, decodeFlags(attrs.RawFlags)
+	link.PCI = n.pciOf(l)
+	link.PermMAC = attrs.PermHWAddr
+	link.Flags = decodeFlags(attrs.RawFlags)
 	if xdp := attrs.Xdp; xdp != nil && xdp.Attached {
 		link.XDP = cmp.Or(xdp.ProgId, math.MaxUint32)
 	}

@@ -224,7 +224,9 @@ func (t *takeover) clusterRoutes(family Family, ranges []netip.Prefix) (routes r
 		if FamilyOf(dst.Addr()) == family && t.takes(dst) && t.main.lookUp(dst).dst != dst {
 			r := *t.primary.lookUp(dst)
 			r.dst, r.Dst = dst, prefixNet(dst)
-			r.Table, r.Priority, r.Protocol = unix.RT_TABLE_MAIN, clusterMetric, unix.RTPROT_STATIC
+			r.Table = unix.RT_TABLE_MAIN
+			r.Priority = clusterMetric
+			r.Protocol = unix.RTPROT_STATIC
 			routes = append(routes, r)
 		}
 	}

@@ -161,7 +161,8 @@ func (n *Netns) restoreDefault(family Family, s SavedRoute, index map[string]int
 		if r.Metric != s.Metric || r.route.Tos != s.TOS {
 			continue
 		}
-		if rivals++; r.onlyThrough(instead) && rivals == 1 {
+		rivals++
+		if r.onlyThrough(instead) && rivals == 1 {
 			put = n.handle.RouteReplace
 		} else {
 			put = n.handle.RouteAppend
@@ -199,7 +200,11 @@ func (s SavedRoute) route(family Family, index map[string]int) *netlink.Route {
 	}
 	if len(r.MultiPath) == 1 {
 		hop := r.MultiPath[0]
-		r.MultiPath, r.LinkIndex, r.Gw, r.Via, r.Flags = nil, hop.LinkIndex, hop.Gw, hop.Via, hop.Flags
+		r.MultiPath = nil
+		r.LinkIndex = hop.LinkIndex
+		r.Gw = hop.Gw
+		r.Via = hop.Via
+		r.Flags = hop.Flags
 	}
 	return r
 }

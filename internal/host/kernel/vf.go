@@ -186,7 +186,9 @@ func (v *VF) decode(kind uint16, data []byte) {
 	case nl.IFLA_VF_MAC:
 		v.ID, v.MAC = word(0), net.HardwareAddr(slices.Clone(data[4:10]))
 	case nl.IFLA_VF_VLAN:
-		v.ID, v.VLAN, v.QoS = word(0), word(1)%NoVLAN, word(2)
+		v.ID = word(0)
+		v.VLAN = word(1) % NoVLAN
+		v.QoS = word(2)
 	case nl.IFLA_VF_VLAN_LIST: // attribute header, VF, VLAN, QoS, protocol
 		v.QinQ = word(2)%NoVLAN != 0 && binary.BigEndian.Uint16(data[16:]) == unix.ETH_P_8021AD
 	case nl.IFLA_VF_SPOOFCHK:

@@ -58,7 +58,8 @@ func (b *Bus) RDMADevices() ([]RDMAInfo, error) {
 				d.Netdev = cmp.Or(b.text(dir, "parent"), b.text(dir, "ports", port, "gid_attrs/ndevs/0"))
 			}
 		}
-		if d.Software = d.PCI == ""; d.Software && d.Netdev != "" {
+		d.Software = d.PCI == ""
+		if d.Software && d.Netdev != "" {
 			d.PCI = b.parentFunction(path.Join("class/net", d.Netdev))
 		}
 		all = append(all, d)

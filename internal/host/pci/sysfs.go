@@ -261,7 +261,10 @@ func parseUevent(text string, f *Function) bool {
 	if !found || len(vendor) != digits || len(device) != digits || strings.Trim(vendor+device, "0123456789abcdef") != "" {
 		return false
 	}
-	f.Class, f.Vendor, f.Device, f.Driver = uint32(class), "0x"+vendor, "0x"+device, driver
+	f.Class = uint32(class)
+	f.Vendor = "0x" + vendor
+	f.Device = "0x" + device
+	f.Driver = driver
 	return true
 }
 

@@ -234,10 +234,12 @@ func (s *search) reserve(candidates ipam.Set, b *block) (netip.Addr, bool) {
 	}
 	var free []netip.Addr
 	for _, in := range candidates {
-		for addr, i, last := in.First, offset(in.First), offset(in.Last); i <= last && len(free) < limit; addr, i = addr.Next(), i+1 {
+		addr := in.First
+		for i, last := offset(in.First), offset(in.Last); i <= last && len(free) < limit; i++ {
 			if !b.has(i) && !latest.has(i) && !s.missed[addr] && !s.pending[place{s.space, addr}] {
 				free = append(free, addr)
 			}
+			addr = addr.Next()
 		}
 	}
 	if len(free) == 0 {

@@ -40,7 +40,8 @@ func route(r *http.Request) (Request, bool) {
 }
 
 func verb(r *http.Request, name string) string {
-	switch watch := r.URL.Query().Get("watch"); r.Method {
+	watch := r.URL.Query().Get("watch")
+	switch r.Method {
 	case http.MethodGet:
 		switch {
 		case name != "":

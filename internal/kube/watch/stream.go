@@ -29,7 +29,9 @@ func (c *Cache[O, T]) list(ctx context.Context, o metav1.ListOptions) (runtime.O
 	ctx, cancel := context.WithTimeout(ctx, c.Timing.List)
 	defer cancel()
 	if c.cfg.Page > 0 { // a server ignores the limit for the resourceVersion 0
-		o.Limit, o.ResourceVersion, o.ResourceVersionMatch = c.cfg.Page, "", ""
+		o.Limit = c.cfg.Page
+		o.ResourceVersion = ""
+		o.ResourceVersionMatch = ""
 	}
 	list := c.cfg.List.DeepCopyObject()
 	err := c.request(o).Do(ctx).Into(list)

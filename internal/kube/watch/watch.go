@@ -188,7 +188,8 @@ func (c *Cache[O, T]) record(ctx context.Context, verb string, err error) {
 	before := c.lastErr
 	if c.cfg.Optional > 0 && apierrors.IsNotFound(err) {
 		c.lastErr = nil
-		if c.notFound++; c.notFound == 1 {
+		c.notFound++
+		if c.notFound == 1 {
 			c.log.InfoContext(ctx, "waiting for a CRD to be installed", "resource", c.cfg.Resource+"."+c.cfg.Kind.Group)
 		}
 		return

@@ -76,8 +76,12 @@ func New(conn *rest.Config, f Features) (*Cache, error) {
 		return nil, fmt.Errorf("create scheme: %w", err)
 	}
 	c := &Cache{users: map[client.Object]int{}}
-	c.Nodes.object, c.CiliumNodes.object, c.NADs.object = Metadata(NodeKind), Metadata(CiliumNodeKind), Metadata(NADKind)
-	c.Pods.object, c.Services.object, c.Slices.object = &corev1.Pod{}, &corev1.Service{}, &discoveryv1.EndpointSlice{}
+	c.Nodes.object = Metadata(NodeKind)
+	c.CiliumNodes.object = Metadata(CiliumNodeKind)
+	c.NADs.object = Metadata(NADKind)
+	c.Pods.object = &corev1.Pod{}
+	c.Services.object = &corev1.Service{}
+	c.Slices.object = &discoveryv1.EndpointSlice{}
 	c.Leases.object = &v1alpha1.AddressLease{}
 	c.NodeConfigs.object, c.ClusterConfigs.object = &v2alpha1.CiliumNetworkDriverNodeConfig{}, &v2alpha1.CiliumNetworkDriverClusterConfig{}
 	selectors := map[client.Object]ctrlcache.ByObject{}

@@ -70,7 +70,9 @@ func (f Features) trimPod(p *corev1.Pod) *Pod {
 // endpointFields returns the fields of a pod that the EndpointSlice reconciler reads.
 func endpointFields(p *corev1.Pod) corev1.Pod {
 	small := corev1.Pod{ObjectMeta: identity(p)}
-	small.Labels, small.CreationTimestamp, small.DeletionTimestamp = p.Labels, p.CreationTimestamp, p.DeletionTimestamp
+	small.Labels = p.Labels
+	small.CreationTimestamp = p.CreationTimestamp
+	small.DeletionTimestamp = p.DeletionTimestamp
 	small.Spec = corev1.PodSpec{NodeName: p.Spec.NodeName, Hostname: p.Spec.Hostname, Subdomain: p.Spec.Subdomain}
 	var named []corev1.ContainerPort
 	for i, container := range slices.Concat(p.Spec.Containers, p.Spec.InitContainers) {

@@ -43,7 +43,8 @@ func (c *Controller) endpoints(s *cache.Service, nad *cache.NAD, existing []*dis
 		endpoint := pod.Pod
 		leased, claimed := c.leased(pod, network)
 		for _, addr := range slices.Concat(reported(pod, network), claimed) {
-			if was := published[podAddress{pod.UID, addr}]; !slices.Contains(leased, addr) {
+			was := published[podAddress{pod.UID, addr}]
+			if !slices.Contains(leased, addr) {
 				if err := cmp.Or(c.admits(pod, ref, nad, addr, was), mayForward(s, nad, addr, was)); err != nil {
 					// A starting pod's lease may not be cached yet, and hot-unplug changes network-status last.
 					if omitted == nil && sliceutil.IsPodReady(&pod.Pod) && (!was || errors.Is(err, errUnverified)) {

@@ -69,7 +69,8 @@ func (si *selectorIndex) replace(old, now *cache.Service) {
 func (si *selectorIndex) remove(s *cache.Service) {
 	filed := si.namespaces[s.Namespace]
 	for _, a := range slices.Concat(anchors(s)...) {
-		if delete(filed[a], s.Name); len(filed[a]) == 0 {
+		delete(filed[a], s.Name)
+		if len(filed[a]) == 0 {
 			delete(filed, a)
 		}
 	}

@@ -54,7 +54,8 @@ func (r *fieldReader) object(n *yaml.Node, field string) map[string]*yaml.Node {
 		if isNull(m) {
 			continue
 		}
-		switch r.seen += 1 + len(m.Content)/2; {
+		r.seen += 1 + len(m.Content)/2
+		switch {
 		case m.Kind != yaml.MappingNode:
 			r.failAt(m, field, "must be an object")
 		case depth > maxListDepth || r.seen > maxFields:

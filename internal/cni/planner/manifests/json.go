@@ -65,7 +65,9 @@ func (d *jsonDecoder) value(t json.Token, depth int) (*yaml.Node, error) {
 	n := &yaml.Node{Kind: yaml.ScalarNode, Line: d.line()}
 	switch t := t.(type) {
 	case string:
-		n.Tag, n.Value, n.Style = "!!str", t, yaml.DoubleQuotedStyle
+		n.Tag = "!!str"
+		n.Value = t
+		n.Style = yaml.DoubleQuotedStyle
 	case json.Number:
 		n.Tag, n.Value = "!!float", t.String()
 		if _, err := t.Int64(); err == nil {

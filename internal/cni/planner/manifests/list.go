@@ -94,7 +94,9 @@ func (p *parser) yieldFrom(doc []byte, first int, yield func(*yaml.Node) bool) {
 // splitList cuts the top-level "items" sequence out of doc. Each item is itself a sequence of
 // one element. header is the rest of the document, with an empty sequence.
 func splitList(doc []byte) (header []byte, items []span) {
-	inItems, indent, number := false, 0, -1
+	inItems := false
+	indent := 0
+	number := -1
 	for rest := doc; len(rest) > 0; {
 		line, _, _ := bytes.Cut(rest, []byte("\n"))
 		line = rest[:min(len(line)+1, len(rest))] // keeps the capacity, so that an item can grow

@@ -154,7 +154,8 @@ func (p *parser) object(n *yaml.Node, kind string, depth int) {
 		return // an empty document
 	}
 	place := p.place(n)
-	if p.objects++; p.objects > maxObjects {
+	p.objects++
+	if p.objects > maxObjects {
 		if p.objects == maxObjects+1 {
 			p.warnAt(place, "", "document holds more than %d objects; the others are skipped", maxObjects)
 		}

@@ -235,7 +235,9 @@ func (h *Host) VF(pf pci.Addr, vf int) (kernel.VF, error) {
 // settings returns a copy of the VF's settings on the PF.
 func (f *function) settings() kernel.VF {
 	s := f.vf
-	s.MAC, s.Trust, s.Spoof = slices.Clone(s.MAC), new(*s.Trust), new(*s.Spoof)
+	s.MAC = slices.Clone(s.MAC)
+	s.Trust = new(*s.Trust)
+	s.Spoof = new(*s.Spoof)
 	return s
 }
 

@@ -174,7 +174,9 @@ func (h *Host) DestroyNamespace(path string) {
 			if host.named(l.Name) != nil {
 				l.Name = host.free("dev", index)
 			}
-			l.Up, l.Running, l.Addrs = false, false, nil
+			l.Up = false
+			l.Running = false
+			l.Addrs = nil
 			host.add(l)
 		}
 	})

@@ -75,7 +75,9 @@ func (h *Host) namespace(ns kernel.Namespace) (*namespace, error) {
 
 func clone(l *link) kernel.Link {
 	c := l.Link
-	c.AltNames, c.MAC, c.Addrs = slices.Clone(c.AltNames), slices.Clone(c.MAC), slices.Clone(c.Addrs)
+	c.AltNames = slices.Clone(c.AltNames)
+	c.MAC = slices.Clone(c.MAC)
+	c.Addrs = slices.Clone(c.Addrs)
 	c.Uppers = slices.Clone(c.Uppers)
 	c.Running = c.Up && !l.noCarrier
 	return c
@@ -174,7 +176,11 @@ func (h *Host) Move(from kernel.Namespace, index int, to kernel.Namespace, name 
 				return fmt.Errorf("move link %s: %w", l.Name, err)
 			}
 		}
-		l.Up, l.Name, l.Addrs, l.Master, l.Uppers = false, name, nil, "", nil
+		l.Up = false
+		l.Name = name
+		l.Addrs = nil
+		l.Master = ""
+		l.Uppers = nil
 		delete(source.links, l.Index)
 		target.add(l)
 		moved = clone(l)
