@@ -21,7 +21,7 @@ func TestEveryDocumentedKey(t *testing.T) {
 	r.config["log"] = map[string]any{"level": "debug", "format": "json"}
 	r.config["networkDriver"] = map[string]any{"enabled": true, "kubeletDir": r.dir, "nriSocket": r.dir + "/nri.sock", "sysfs": r.dir, "cdiDir": r.dir + "/cdi"}
 	r.config["ipam"] = map[string]any{"enabled": true, "order": "lowest", "probe": true, "takeOverWhereabouts": true}
-	r.config["policy"] = map[string]any{"enabled": false}
+	r.config["policy"] = map[string]any{"enabled": false, "sandboxedRuntimeClasses": []string{"kata"}}
 	r.config["vmi"] = map[string]any{"mode": "observe", "policy": "pod-authoritative", "podCacheDir": r.dir, "procDir": r.dir, "pollInterval": "1m", "observedAddresses": true}
 	cni, networks := r.config["cni"].(map[string]any), t.TempDir()
 	maps.Copy(cni, map[string]any{

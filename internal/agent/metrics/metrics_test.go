@@ -152,7 +152,7 @@ func TestDocumented(t *testing.T) {
 	d.Scanned("sr-iov", time.Second)
 	m.VMIs(func() (int, int, int) { return 1, 1, 2 }).Written(nil)
 	m.IPAM(func() lease.Stats { return lease.Stats{} }).Allocated(time.Second, nil)
-	m.Policy(func() map[string][2]uint64 { return map[string][2]uint64{"default/lan": {1, 2}} })
+	m.Policy(func() map[string][2]uint64 { return map[string][2]uint64{"default/lan": {1, 2}} }, func() int { return 0 })
 	metricsdoc.Check(t, m.registry, false)
 }
 

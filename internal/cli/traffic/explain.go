@@ -80,6 +80,9 @@ func (o *Objects) Explain(ends [2]End, network string, port filter.Port) (*Expla
 }
 
 func (o *Objects) noLinks(end End) error {
+	if o.Pods[end.Pod] == nil && o.malformed {
+		return cli.Usagef("pod %s: the manifests do not define it, or it is among their malformed objects, which weft lint shows", end.Pod)
+	}
 	if o.Pods[end.Pod] == nil {
 		return cli.Usagef("pod %s: the manifests do not define it; a Deployment's pod is named deployment.NAME", end.Pod)
 	}

@@ -36,6 +36,9 @@ func (o *Objects) judge(p *Path, port filter.Port) (unseen []string) {
 	t.checkAddressing(p.To)
 	t.checkNodes()
 	t.checkSLAAC()
+	if o.malformed {
+		p.Unless = append(p.Unless, "a malformed object of the input decides otherwise")
+	}
 	return t.unseen
 }
 

@@ -38,6 +38,7 @@ type Objects struct {
 	namespaces map[string]map[string]string
 	networks   map[string]network // by namespace/name
 	unseen     []string
+	malformed  bool // an object of the input was skipped
 }
 
 // Pod is a pod or a workload's template.
@@ -178,6 +179,7 @@ func FromFiles(ctx context.Context, options input.Options) (*Objects, error) {
 	o, set := NewObjects(), &manifests.Set{Namespace: options.Namespace}
 	set.Inspect = func(p manifests.Problem) {
 		if p.Skipped {
+			o.malformed = true
 			o.unseen = append(o.unseen, fmt.Sprintf("the object at %s, which is malformed; weft lint shows why", p.Place))
 		}
 	}
