@@ -103,18 +103,29 @@ func (tf *trafficFixture) tracked() string {
 // fill adds elements to one of the pod's sets until the kernel refuses more. format makes a key from an address.
 func (tf *trafficFixture) fill(set, format string) {
 	tf.t.Helper()
-	const capacity, perCommand = 1 << 17, 1 << 10 // without root, a transaction must fit a socket's default buffer
-	var commands strings.Builder
-	for first := 0; first < capacity; first += perCommand {
+	const (
+		capacity   = 1 << 17
+		perCommand = 1 << 10 // without root, a transaction must fit a socket's default buffer
+		reserve    = 16      // for what the set learns meanwhile from the fixture's own connections
+	)
+	add := func(first, end int) string {
 		var keys []string
-		for i := first; i < first+perCommand; i++ {
+		for i := first; i < end; i++ {
 			keys = append(keys, fmt.Sprintf(format+" timeout 1h", netip.AddrFrom4([4]byte{198, byte(18 + i>>16), byte(i >> 8), byte(i)})))
 		}
 		file := fmt.Sprint(tf.dir, "/", set, first)
 		tf.write(file, fmt.Sprintf("add element inet weft-primary %s { %s }\n", set, strings.Join(keys, ", ")))
-		fmt.Fprintln(&commands, "nft -f", file)
+		return "nft -f " + file
 	}
-	tf.sh(tf.ns, "nft flush set inet weft-primary "+set+"\n"+commands.String())
+	commands := []string{"nft flush set inet weft-primary " + set}
+	for first := 0; first < capacity-reserve; first += perCommand {
+		commands = append(commands, add(first, min(first+perCommand, capacity-reserve)))
+	}
+	for i := capacity - reserve; i <= capacity; i++ {
+		commands = append(commands, add(i, i+1)+" || exit 0")
+	}
+	commands = append(commands, "echo the set has no limit; exit 1")
+	tf.sh(tf.ns, strings.Join(commands, "\n"))
 }
 
 // With connection tracking, a router pod would drop new connections once its table is full.
