@@ -427,7 +427,8 @@ func verbs() []testCase {
 	return []testCase{
 		{
 			number: "B61", nads: old, networks: new("neta,old"), steps: []step{
-				add(ok1, "pb ADD net1", "pd ADD net2"), {verb: "CHECK", calls: []string{"pa CHECK eth0"}},
+				add(ok1, "pb ADD net1", "pd ADD net2"),
+				{verb: "CHECK", calls: []string{"pa CHECK eth0"}},
 				{do: "strict is set", act: setStrict, verb: "CHECK", calls: []string{"pa CHECK eth0", "pb CHECK net1"}},
 			},
 			multus: "checks only pa, or nothing",

@@ -197,9 +197,9 @@ func TestMigrationSteps(t *testing.T) {
 			groups: "k3s", replace: []string{"&release {", "&release {helm.toolkit.fluxcd.io/name: cni, "},
 			steps: []string{"!uninstall multus"}, findings: []string{"warn multus chart: the Flux HelmRelease cni"},
 		},
-		"a path for the shell": {groups: "microk8s", replace: []string{
-			"args/cni-network",
-			"it's; $x"}, steps: []string{`'/var/snap/microk8s/current/it'\''s; $x'`},
+		"a path for the shell": {
+			groups: "microk8s", replace: []string{"args/cni-network", "it's; $x"},
+			steps: []string{`'/var/snap/microk8s/current/it'\''s; $x'`},
 		},
 		"unreadable settings": {groups: "thick", replace: []string{"key: json", "key: other"}, findings: []string{"warn multus settings: has no key other"}},
 		"an invalid setting": {

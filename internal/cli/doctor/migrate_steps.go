@@ -122,11 +122,11 @@ func (p *migrationPlan) stopMultus() Step {
 		Commands: []string{"kubectl label node " + nodeVariable + " multus=off"},
 	}
 	if !p.settings.removesFile {
-		remove := "rm -f"
+		remove := []string{"rm", "-f"}
 		for _, name := range p.settings.files {
-			remove += " " + quote(path.Join("/host", p.settings.confDir, name))
+			remove = append(remove, quote(path.Join("/host", p.settings.confDir, name)))
 		}
-		s.Commands = append(s.Commands, p.onNode(toolsImage, remove))
+		s.Commands = append(s.Commands, p.onNode(toolsImage, strings.Join(remove, " ")))
 	}
 	s.Commands = append(s.Commands, p.waitForAgents("Ready")+" --field-selector spec.nodeName="+nodeVariable)
 	if p.crio {

@@ -182,11 +182,14 @@ func combine(planned *lint.Explanation, d *Diagnosis) *Explanation {
 	pod := &e.Pods[0]
 	if d.Failure == nil && d.State == waiting && len(pod.Faults) > 0 { // no event yet, or it has expired
 		f := pod.Faults[0]
-		id := cause.InvalidNetworks
-		if f.Rule == rule.MissingNetwork {
+		var id cause.ID
+		switch f.Rule {
+		case rule.MissingNetwork:
 			id = cause.NetworkMissing
-		} else if f.Rule == rule.MissingPlugin {
+		case rule.MissingPlugin:
 			id = cause.PluginMissing
+		default:
+			id = cause.InvalidNetworks
 		}
 		d.Failure = newFailure(id, (&cnierr.Error{Object: f.Object, Field: f.Field, Text: f.Text}).Error())
 	}

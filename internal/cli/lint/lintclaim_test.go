@@ -20,11 +20,12 @@ func rdmaObjects(devices string) string {
   deviceManagerConfigs: {rdma: {enabled: true}}, pools: [{name: shared, shared: true, filter: {deviceManagers: [rdma]}},
   {name: whole, filter: {deviceManagers: [rdma]}}, {name: vfs, filter: {deviceManagers: [sr-iov]}}]}}}
 `
+	var classes strings.Builder
 	for _, pool := range []string{"shared", "whole", "vfs"} {
-		text += fmt.Sprintf("---\n{apiVersion: resource.k8s.io/v1, kind: DeviceClass, metadata: {name: %s}, spec: {%s}}\n",
+		fmt.Fprintf(&classes, "---\n{apiVersion: resource.k8s.io/v1, kind: DeviceClass, metadata: {name: %s}, spec: {%s}}\n",
 			pool, selecting(ownAttribute+`pool == "`+pool+`"`))
 	}
-	return text + "---\n{apiVersion: resource.k8s.io/v1, kind: ResourceClaimTemplate, metadata: {name: t}, spec: {spec: {devices: {" + devices + "}}}}\n"
+	return text + classes.String() + "---\n{apiVersion: resource.k8s.io/v1, kind: ResourceClaimTemplate, metadata: {name: t}, spec: {spec: {devices: {" + devices + "}}}}\n"
 }
 
 func selecting(expression string) string {

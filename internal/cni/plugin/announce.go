@@ -56,9 +56,9 @@ func (c *change) announceRemaining() {
 
 // startWaits starts one process for all the interfaces that announce could not finish. It runs outside
 // the pod's limits, so a pod must not get one per interface.
-func (t *transaction) startWaits() {
+func (t *transaction) startWaits(ctx context.Context) {
 	if len(t.silent) > 0 {
-		t.unsilenceLater(t.silent)
+		t.unsilenceLater(ctx, t.silent)
 	}
 	if len(t.blocked) == 0 {
 		return

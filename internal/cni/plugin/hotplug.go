@@ -65,7 +65,7 @@ func (h *handler) hotPlug(ctx context.Context, rec *journal.Record, s *record.Sa
 	}
 	c.detach(ctx, d)
 	c.attach(ctx, d)
-	c.startWaits()
+	c.startWaits(ctx)
 	return c.answer, c.append(journal.Phase{Phase: journal.Done, Item: journal.WholeCall})
 }
 

@@ -35,12 +35,12 @@ type unsilenceInput struct {
 
 // unsilenceLater starts the process that ends the silences when the VM has arrived. Without it, a silence
 // lasts until KubeVirt renames the link, or for kernel.MaxSilence.
-func (t *transaction) unsilenceLater(ifNames []string) {
+func (t *transaction) unsilenceLater(ctx context.Context, ifNames []string) {
 	if t.conf.AgentSocket == "" {
 		return
 	}
 	if err := t.startWaiter(waiter.Task{Key: t.rec.Key(), IfNames: ifNames}); err != nil {
-		askAgent(context.Background(), t.conf.AgentSocket, t.migrationRequest(), stillSilent(ifNames, err))
+		askAgent(ctx, t.conf.AgentSocket, t.migrationRequest(), stillSilent(ifNames, err))
 		t.log.warn(stillSilent(ifNames, err))
 	}
 }

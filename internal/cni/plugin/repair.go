@@ -57,7 +57,7 @@ func (h *handler) repair(ctx context.Context, rec *journal.Record, s *record.San
 	if i = slices.IndexFunc(c.s.Attachments, isLost); c.recreate(ctx, ns, i) {
 		_, err = h.markRepair(rec, lost.IfName, false)
 	}
-	c.startWaits()
+	c.startWaits(ctx)
 	return c.answer, err
 }
 

@@ -60,7 +60,7 @@ func (t *transaction) attachAll(ctx context.Context, p *plan.Plan) ([]byte, erro
 	for i, r := range added {
 		t.announce(&p.Attachments[i], r)
 	}
-	t.startWaits()
+	t.startWaits(ctx)
 	if err := t.append(journal.Phase{Phase: journal.Done, Item: journal.WholeCall}); err != nil {
 		return nil, err
 	}

@@ -73,15 +73,18 @@ func (h *Handover) resumeSilence(ns kernel.Namespace, name, podUID string) {
 // announces the addresses.
 func (h *Handover) unsilence(ns kernel.Namespace, name, podUID string) {
 	h.announcing.Go(func() {
-		ctx, stop := context.WithCancel(h.open)
-		defer stop()
-		state := func() (migrating, known bool) { return h.cfg.Migrating(podUID) }
-		renew := func() {
-			if err := h.cfg.Kernel.SetSilent(ns, name, true); errors.Is(err, fs.ErrNotExist) { // the sandbox has stopped
-				stop()
+		stopped := false // the sandbox
+		state := func() (migrating, known bool) {
+			if stopped {
+				return false, true
 			}
+			return h.cfg.Migrating(podUID)
 		}
-		if !kernel.AwaitArrival(ctx, migrationPoll, state, renew) {
+		renew := func() {
+			err := h.cfg.Kernel.SetSilent(ns, name, true)
+			stopped = errors.Is(err, fs.ErrNotExist)
+		}
+		if !kernel.AwaitArrival(h.open, migrationPoll, state, renew) {
 			return
 		}
 		if err := h.cfg.Kernel.SetSilent(ns, name, false); err == nil { // otherwise the sandbox has stopped, or was never silent

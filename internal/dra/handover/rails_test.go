@@ -84,8 +84,10 @@ func (p *railPod) wantDelivery(t *testing.T, from netip.Addr, podLink string, to
 func TestEveryRailKeepsItsRouteAndCarriesItsOwnTraffic(t *testing.T) {
 	const v4, v6 = "10.1.%d.%d/24", "fd01:%d::%d/64"
 	for _, c := range []struct{ subnet, destination, remote, wildcard string }{
-		{v4, "10.0.0.0/8", "10.9.0.1", "0.0.0.0"}, {v4, "0.0.0.0/0", "10.9.0.1", "0.0.0.0"},
-		{v6, "fd00::/8", "fd09::1", "::"}, {v6, "::/0", "fd09::1", "::"},
+		{v4, "10.0.0.0/8", "10.9.0.1", "0.0.0.0"},
+		{v4, "0.0.0.0/0", "10.9.0.1", "0.0.0.0"},
+		{v6, "fd00::/8", "fd09::1", "::"},
+		{v6, "::/0", "fd09::1", "::"},
 	} {
 		t.Run(c.destination, func(t *testing.T) {
 			own := func(rail int) netip.Prefix { return netip.MustParsePrefix(fmt.Sprintf(c.subnet, rail+1, 2)) }

@@ -1,7 +1,10 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package pci reads and changes PCI network functions and RDMA devices through sysfs. It caches nothing.
+// Package pci reads and changes PCI network functions and RDMA devices through sysfs.
+//
+// It caches nothing, because drivers are rebound and VFs are created while the agent runs. Settings that need
+// netlink, such as a VF's MAC, are in package kernel.
 package pci
 
 import (

@@ -17,7 +17,7 @@ const SubnetsAnnotation = "weftnet.github.io/service-subnets"
 // subnets is the value of SubnetsAnnotation.
 func AdmitUnverified(subnets string, addr netip.Addr) error {
 	var invalid error
-	for _, text := range strings.Fields(strings.ReplaceAll(subnets, ",", " ")) {
+	for text := range strings.FieldsSeq(strings.ReplaceAll(subnets, ",", " ")) {
 		subnet, err := netip.ParsePrefix(text)
 		if err != nil {
 			invalid = fmt.Errorf("the NAD's annotation %s: %.64q is not a CIDR such as 192.0.2.0/24", SubnetsAnnotation, text)
