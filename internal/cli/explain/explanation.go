@@ -182,16 +182,7 @@ func combine(planned *lint.Explanation, d *Diagnosis) *Explanation {
 	pod := &e.Pods[0]
 	if d.Failure == nil && d.State == waiting && len(pod.Faults) > 0 { // no event yet, or it has expired
 		f := pod.Faults[0]
-		var id cause.ID
-		switch f.Rule {
-		case rule.MissingNetwork:
-			id = cause.NetworkMissing
-		case rule.MissingPlugin:
-			id = cause.PluginMissing
-		default:
-			id = cause.InvalidNetworks
-		}
-		d.Failure = newFailure(id, (&cnierr.Error{Object: f.Object, Field: f.Field, Text: f.Text}).Error())
+		d.Failure = newFailure(causeOfFault(f.Rule), (&cnierr.Error{Object: f.Object, Field: f.Field, Text: f.Text}).Error())
 	}
 	switch warnings := len(pod.Warnings) + len(d.Warnings); {
 	case d.State == complete && len(pod.Faults) > 0:
@@ -228,4 +219,16 @@ func (e *Explanation) WriteWide(w io.Writer) error {
 	}
 	fmt.Fprintln(w)
 	return e.Diagnosis.WriteTable(w)
+}
+
+// causeOfFault names why a pod that breaks the rule cannot start.
+func causeOfFault(id rule.ID) cause.ID {
+	switch id {
+	case rule.MissingNetwork:
+		return cause.NetworkMissing
+	case rule.MissingPlugin:
+		return cause.PluginMissing
+	default:
+		return cause.InvalidNetworks
+	}
 }
