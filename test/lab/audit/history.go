@@ -91,16 +91,9 @@ func (h *History) check(a attachment, was Network) error {
 	if owner := metav1.GetControllerOf(a.pod); a.network.Sticky && owner != nil && owner.Kind == "StatefulSet" {
 		u.uid = owner.UID
 		if k := h.sticky[u]; k != nil && !running && (!k.left || time.Since(k.used) < keptUnused) {
-			want = slices.DeleteFunc(slices.Clone(k.addresses), func(old netip.Addr) bool {
-				returned := func(now netip.Addr) bool { return now.Is4() == old.Is4() && slices.Contains(h.had[u.pod], now) }
-				return !was.allows(old) || !a.network.allows(old) || slices.ContainsFunc(a.Addresses, returned)
-			})
+			want = h.stillDue(k, a, was)
 		}
-		for _, address := range a.Addresses {
-			if !slices.Contains(h.had[u.pod], address) {
-				h.had[u.pod] = append(h.had[u.pod], address)
-			}
-		}
+		h.had[u.pod] = union(h.had[u.pod], a.Addresses)
 		h.sticky[u] = &kept{addresses: a.Addresses, used: time.Now()}
 	}
 	if slices.ContainsFunc(want, func(old netip.Addr) bool { return !slices.Contains(a.Addresses, old) }) {
@@ -112,4 +105,17 @@ func (h *History) check(a attachment, was Network) error {
 		}
 	}
 	return nil
+}
+
+// stillDue returns the kept addresses that a new pod must get: those that the network still allows, unless an
+// earlier address of that family has returned.
+func (h *History) stillDue(k *kept, a attachment, was Network) []netip.Addr {
+	return slices.DeleteFunc(slices.Clone(k.addresses), func(old netip.Addr) bool {
+		returned := func(now netip.Addr) bool { return now.Is4() == old.Is4() && slices.Contains(h.had[a.pod.Name], now) }
+		return !was.allows(old) || !a.network.allows(old) || slices.ContainsFunc(a.Addresses, returned)
+	})
+}
+
+func union(a, b []netip.Addr) []netip.Addr {
+	return slices.Compact(slices.SortedFunc(slices.Values(slices.Concat(a, b)), netip.Addr.Compare))
 }

@@ -6,7 +6,9 @@ package parity_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
+	"strings"
 
 	"github.com/weftnet/weft/test/lab"
 )
@@ -113,12 +115,13 @@ func surroundings() string {
 	for to in fd00:244:2::/64 2001:db8:ff::/64; do ip route add $to via fe80::2 dev overlay; done
 	nft 'table ip services { chain in { type nat hook prerouting priority dstnat; ip daddr 10.96.0.10 dnat to 10.244.2.7; }; }'
 	`
+	var wire strings.Builder
 	for link, addresses := range wireAddresses() {
 		for _, address := range addresses {
-			script += "ip -n wire address add " + address + " dev to-" + link + "\n"
+			fmt.Fprintf(&wire, "ip -n wire address add %s dev to-%s\n", address, link)
 		}
 	}
-	return script + "ip -n wire route add 10.244.1.0/24 via 192.0.2.10; ip -n wire route add fd00:244:1::/64 via 2001:db8::10"
+	return script + wire.String() + "ip -n wire route add 10.244.1.0/24 via 192.0.2.10; ip -n wire route add fd00:244:1::/64 via 2001:db8::10"
 }
 
 // surround gives the node its primary network, NICs and neighbours.
