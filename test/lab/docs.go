@@ -25,7 +25,7 @@ func Documented(tb testing.TB, page, prefix string, replace ...string) []string 
 		command, _, _ := strings.Cut(strings.TrimLeft(line, " $"), " #")
 		if strings.HasPrefix(command, prefix) {
 			command = strings.NewReplacer(replace...).Replace(command)
-			return strings.Fields(strings.ReplaceAll(command, "$CHART", sourceChart))[1:]
+			return strings.Fields(command)[1:]
 		}
 	}
 	tb.Fatalf("docs/%s has no command that starts with %q", page, prefix)

@@ -110,7 +110,7 @@ func (r *manualRig) primaryNetworkGuide() {
 	r.applyExample("default-route/pods.yaml")
 	r.running("ipv4")
 	r.prints("kubectl exec ipv4 -- ip route", "default via 10.31.0.1 dev net1 …\n10.244.0.0/16 via … dev eth0 …\n169.254.20.10 via … dev eth0 …")
-	has(r.t, r.inNetwork(r.get("ipv4"), "ip", "rule"), "fwmark 0x10000000 lookup 9479")
+	has(r.t, r.inNetwork(r.get("ipv4"), "ip", "rule"), "fwmark 0x10000000/0x10000000 lookup 9479")
 	r.prints("kubectl exec ipv4 -- nslookup -type=a kubernetes.default.svc.cluster.local", "Address: 10.96.0.1")
 	r.run("kubectl delete --now -f examples/default-route/pods.yaml")
 }
