@@ -36,9 +36,10 @@ WITH_RACE := $(filter 1,$(RACE))
 export CGO_ENABLED := 0
 RUN   := $(GO) run $(MODE) -trimpath
 
-# make lint runs vet, so go test need not repeat it.
-TESTFLAGS := $(MODE) -trimpath -vet=off -exec 'env -u GOGC'
-TEST      := $(COMPILE) test $(TESTFLAGS)
+# make lint runs vet, so go test need not repeat it. Only the tools get GOGC: removing it from the tests with
+# -exec would keep Go from caching their results.
+TESTFLAGS := $(MODE) -trimpath -vet=off -toolexec 'env GOGC=400'
+TEST      := $(GO) test $(TESTFLAGS)
 
 .DEFAULT_GOAL := help
 
@@ -109,7 +110,7 @@ QUICK   = $(filter-out $(SYSTEM),$(patsubst github.com/weftnet/weft%,.%,$(shell 
 
 # test/binaries takes its programs from this directory, and so links nothing again.
 TEST_BIN := $(abspath $(CACHE))/test/given
-GOTEST    = WEFT_TEST_BINARIES='$(TEST_BIN)' $(if $(WITH_RACE),CGO_ENABLED=1) GOGC=400 \
+GOTEST    = WEFT_TEST_BINARIES='$(TEST_BIN)' $(if $(WITH_RACE),CGO_ENABLED=1) \
 	$(RUN) ./build/gotest $(TESTFLAGS) $(if $(WITH_RACE),-race) -timeout 20m
 
 # Building first also downloads the modules that tests later need in namespaces without a network.
