@@ -19,10 +19,7 @@ type keyField struct {
 }
 
 func payloadField(base, offset, size, dataType uint32) keyField {
-	load := func(register uint32) []byte {
-		return expression("payload", numberAttr(unix.NFTA_PAYLOAD_DREG, register), numberAttr(unix.NFTA_PAYLOAD_BASE, base),
-			numberAttr(unix.NFTA_PAYLOAD_OFFSET, offset), numberAttr(unix.NFTA_PAYLOAD_LEN, size))
-	}
+	load := func(register uint32) []byte { return payloadInto(register, base, offset, size) }
 	return keyField{load: load, size: size, dataType: dataType}
 }
 
@@ -33,9 +30,7 @@ func portField(offset uint32) keyField {
 
 func protocolField() keyField {
 	const typeInetProto = 12
-	load := func(register uint32) []byte {
-		return expression("meta", numberAttr(unix.NFTA_META_KEY, unix.NFT_META_L4PROTO), numberAttr(unix.NFTA_META_DREG, register))
-	}
+	load := func(register uint32) []byte { return metaInto(register, unix.NFT_META_L4PROTO) }
 	return keyField{load: load, size: 1, dataType: typeInetProto}
 }
 

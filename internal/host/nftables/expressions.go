@@ -17,7 +17,11 @@ func loadConntrack(key uint32) []byte {
 }
 
 func loadPayload(base, offset, size uint32) []byte {
-	return expression("payload", numberAttr(unix.NFTA_PAYLOAD_DREG, unix.NFT_REG_1), numberAttr(unix.NFTA_PAYLOAD_BASE, base),
+	return payloadInto(unix.NFT_REG_1, base, offset, size)
+}
+
+func payloadInto(register, base, offset, size uint32) []byte {
+	return expression("payload", numberAttr(unix.NFTA_PAYLOAD_DREG, register), numberAttr(unix.NFTA_PAYLOAD_BASE, base),
 		numberAttr(unix.NFTA_PAYLOAD_OFFSET, offset), numberAttr(unix.NFTA_PAYLOAD_LEN, size))
 }
 
@@ -98,3 +102,7 @@ func verdictFor(code int32, chain string) []byte {
 	}
 	return immediate(unix.NFT_REG_VERDICT, nested(unix.NFTA_DATA_VERDICT, attrs))
 }
+
+func accept() []byte { return verdictFor(1, "") } // NF_ACCEPT
+
+func drop() []byte { return verdictFor(0, "") } // NF_DROP

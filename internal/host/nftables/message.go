@@ -43,8 +43,10 @@ func expression(name string, data ...[]byte) []byte {
 }
 
 // loadMeta loads a property of the packet into register 1.
-func loadMeta(key uint32) []byte {
-	return expression("meta", numberAttr(unix.NFTA_META_KEY, key), numberAttr(unix.NFTA_META_DREG, unix.NFT_REG_1))
+func loadMeta(key uint32) []byte { return metaInto(unix.NFT_REG_1, key) }
+
+func metaInto(register, key uint32) []byte {
+	return expression("meta", numberAttr(unix.NFTA_META_KEY, key), numberAttr(unix.NFTA_META_DREG, register))
 }
 
 // compare ends the rule unless register 1 has that relation to value.

@@ -122,15 +122,15 @@ func (w *filterWriter) classify(link string, d filter.Direction) {
 // answer adds the chain for packets that connection tracking takes for replies. Only in TCP and ICMP does
 // the packet itself confirm that. Any other one that is not allowed as a reply is tried as a request.
 func (w *filterWriter) answer(chain, link string, d filter.Direction) {
-	drop := countAndDrop(sideName(link, 1-d))
+	deny := countAndDrop(sideName(link, 1-d))
 	w.chain(chain)
 	w.rule(chain, asReply(link, d))
 	for _, protocol := range []uint8{unix.IPPROTO_TCP, unix.IPPROTO_ICMP, unix.IPPROTO_ICMPV6} {
-		w.rule(chain, isProtocol(protocol), drop)
+		w.rule(chain, isProtocol(protocol), deny)
 	}
 	w.rule(chain, setLabel(eitherLabel))
 	w.rule(chain, asRequest(link, d))
-	w.rule(chain, drop)
+	w.rule(chain, deny)
 }
 
 // asRequest accepts a packet that travels in direction d if that side allows its connection.
@@ -249,9 +249,7 @@ func fewAddresses(ranges filter.Ranges) (single []filter.Range, ok bool) {
 	return single, true
 }
 
-func accept() []byte { return verdictFor(1, "") } // NF_ACCEPT
-
 func countAndDrop(counter string) []byte {
 	count := expression("objref", numberAttr(unix.NFTA_OBJREF_IMM_TYPE, objectCounter), stringAttr(unix.NFTA_OBJREF_IMM_NAME, counter))
-	return slices.Concat(count, verdictFor(0, "")) // NF_DROP
+	return slices.Concat(count, drop())
 }

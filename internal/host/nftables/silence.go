@@ -86,8 +86,7 @@ func nameKey(link string) []byte {
 
 // dropNamesIn drops a packet whose outgoing link is in the set.
 func dropNamesIn(set string) []byte {
-	const verdictDrop = 0
 	return slices.Concat(loadMeta(unix.NFT_META_OIFNAME),
 		expression("lookup", stringAttr(unix.NFTA_LOOKUP_SET, set), numberAttr(unix.NFTA_LOOKUP_SREG, unix.NFT_REG_1)),
-		immediate(unix.NFT_REG_VERDICT, nested(unix.NFTA_DATA_VERDICT, numberAttr(unix.NFTA_VERDICT_CODE, verdictDrop))))
+		drop())
 }
