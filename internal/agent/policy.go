@@ -19,9 +19,9 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/host/filter"
-	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/kube/nodereport"
 )
@@ -140,7 +140,7 @@ func (a *Agent) ensureFilters(ctx context.Context, req *protocol.Request) *proto
 	default:
 		return nil
 	}
-	if err := a.policy.Ensure(ctx, journal.Key(sandbox.ContainerID+"-"+sandbox.IfName)); err != nil {
+	if err := a.policy.Ensure(ctx, record.Key(sandbox.ContainerID, sandbox.IfName)); err != nil {
 		return protocol.NewError(cause.PolicyNotEnforced.Mark(cnierr.New(cnierr.TryLater, "", "", "cannot enforce network policies: %v", err)))
 	}
 	return nil

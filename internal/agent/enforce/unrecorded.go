@@ -130,7 +130,7 @@ func (e *Enforcer) search(pod *informers.Pod) sandbox {
 		s.Attachments = e.withStatus(nil, pod)
 		return sandbox{s, fmt.Errorf("%w (%w); recreate the pod", errNotFound, err)}
 	}
-	s.Key = journal.Key(s.Body.Sandbox.ContainerID + "-" + s.Body.Sandbox.IfName)
+	s.Key = record.Key(s.Body.Sandbox.ContainerID, s.Body.Sandbox.IfName)
 	made, _ := multuscache.Load(e.MultusDir, s.Body.Sandbox.ContainerID, s.Body.Sandbox.IfName) // network-status makes up for corrupt entries
 	for _, a := range made {
 		if facts.IsNAD(a.Network) {

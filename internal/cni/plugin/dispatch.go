@@ -44,6 +44,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/plugin/delegate"
+	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/cni/selection"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/ipam"
@@ -240,7 +241,7 @@ func readRequest(p Process, command string) (request, error) {
 	// The ID becomes part of a file name. DEL treats an overlong one as an unknown sandbox.
 	if command == "ADD" || command == "CHECK" {
 		sb := req.sandbox
-		if most := journal.MaxKey - len(recordKey("", sb.IfName)); len(sb.ContainerID) > most {
+		if most := journal.MaxKey - len(record.Key("", sb.IfName)); len(sb.ContainerID) > most {
 			return req, cnierr.New(cnierr.Environment, "CNI_CONTAINERID", "", "%s is too long; the limit with this CNI_IFNAME is %d bytes",
 				cnierr.Quote(sb.ContainerID), most)
 		}

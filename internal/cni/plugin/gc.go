@@ -217,7 +217,7 @@ func (h *handler) gcMultus(ctx context.Context) error {
 		if h.listed(id) {
 			continue
 		}
-		if err := recordKey(id, defaultIfName).Validate(); err != nil {
+		if err := record.Key(id, defaultIfName).Validate(); err != nil {
 			h.log.warn("skipping Multus cache file with an invalid container ID: " + err.Error())
 			continue
 		}

@@ -130,11 +130,7 @@ func (h *handler) open() error {
 
 // key is the journal key of this call.
 func (h *handler) key() journal.Key {
-	return recordKey(h.req.sandbox.ContainerID, h.req.sandbox.IfName)
-}
-
-func recordKey(containerID, ifName string) journal.Key {
-	return journal.Key(containerID + "-" + ifName)
+	return record.Key(h.req.sandbox.ContainerID, h.req.sandbox.IfName)
 }
 
 // path returns the search path for delegates: binDir, then CNI_PATH.

@@ -25,6 +25,9 @@ const Version = 1
 // Kind is the journal kind of an attachment record.
 const Kind = "attachment"
 
+// Key names the record of a sandbox, by the runtime's ID and its name for the primary interface.
+func Key(containerID, ifName string) journal.Key { return journal.Key(containerID + "-" + ifName) }
+
 // Body is the body of an intent. It lets DEL, CHECK and GC work without the API server, the agent or
 // the network namespace.
 type Body struct {

@@ -17,6 +17,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/planner/report"
 	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/host/journal"
 )
 
@@ -45,7 +46,7 @@ func (r *Reconciler) Report(ctx context.Context, req protocol.ReportRequest) pro
 		r.pods.Emit(pod, e)
 	}
 	// Read the record now, because the watch may lag.
-	key := journal.Key(req.Sandbox.ContainerID + "-" + req.Sandbox.IfName)
+	key := record.Key(req.Sandbox.ContainerID, req.Sandbox.IfName)
 	s, err := r.refresh(ctx, key)
 	if err != nil || s == nil || s.PodUID != pod.UID || pod.UID == "" || !s.AllAttached() {
 		return r.writeOnce(ctx, pod, req, err)
