@@ -62,7 +62,7 @@ func (d *Denials) Check(sandboxes []Sandbox, subnets []netip.Prefix, port uint16
 
 // listenUDP returns nil if the namespace or the address is gone.
 func listenUDP(path string, address netip.Addr, port uint16) (conn *net.UDPConn) {
-	inNamespace(path, func() (err error) {
+	InNamespace(path, func() (err error) {
 		conn, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(address, port)))
 		return err
 	})
@@ -81,7 +81,7 @@ func closeAll(all ...*net.UDPConn) {
 func Serve(path string, port uint16) (stop func(), err error) {
 	var tcp net.Listener
 	var udp net.PacketConn
-	if err := inNamespace(path, func() (err error) {
+	if err := InNamespace(path, func() (err error) {
 		var errUDP error
 		tcp, err = net.Listen("tcp", fmt.Sprint(":", port))
 		udp, errUDP = net.ListenPacket("udp", fmt.Sprint(":", port))
@@ -107,7 +107,7 @@ func Serve(path string, port uint16) (stop func(), err error) {
 // Reaches reports whether Serve answers a network namespace over "tcp" or "udp".
 func Reaches(path, protocol string, to netip.AddrPort, timeout time.Duration) bool {
 	var c net.Conn
-	if inNamespace(path, func() (err error) {
+	if InNamespace(path, func() (err error) {
 		c, err = net.DialTimeout(protocol, to.String(), timeout)
 		return err
 	}) != nil {

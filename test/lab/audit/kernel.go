@@ -40,7 +40,7 @@ func ReadSandboxes(node, dir string) ([]Sandbox, error) {
 	var all []Sandbox
 	for _, path := range paths {
 		s := Sandbox{Node: node, Path: path}
-		err := inNamespace(path, s.readLinks)
+		err := InNamespace(path, s.readLinks)
 		// The runtime creates the file before it mounts the namespace, and unmounts it before removing it.
 		if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.EINVAL) {
 			continue
@@ -87,8 +87,8 @@ func canBind(address netip.Addr) bool {
 	return conn.Close() == nil
 }
 
-// inNamespace runs f in a network namespace.
-func inNamespace(path string, f func() error) error {
+// InNamespace runs f in a network namespace.
+func InNamespace(path string, f func() error) error {
 	target, err := os.Open(path)
 	if err != nil {
 		return err

@@ -121,7 +121,7 @@ func (s Snapshot) untouched(e endpoint) bool {
 
 func (p pair) dial(timeout time.Duration) (connection, error) {
 	var listener *net.TCPListener
-	err := inNamespace(p[1].path, func() (err error) {
+	err := InNamespace(p[1].path, func() (err error) {
 		listener, err = net.ListenTCP("tcp", nil)
 		return err
 	})
@@ -130,7 +130,7 @@ func (p pair) dial(timeout time.Duration) (connection, error) {
 	}
 	defer listener.Close()
 	var client net.Conn
-	err = inNamespace(p[0].path, func() (err error) {
+	err = InNamespace(p[0].path, func() (err error) {
 		to := netip.AddrPortFrom(p[1].address, listener.Addr().(*net.TCPAddr).AddrPort().Port())
 		// Keep-alives would repair the neighbour caches that a later check must find wrong.
 		dialer := net.Dialer{Timeout: timeout, KeepAlive: -1, LocalAddr: net.TCPAddrFromAddrPort(netip.AddrPortFrom(p[0].address, 0))}

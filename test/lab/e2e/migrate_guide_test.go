@@ -148,7 +148,7 @@ func (r *guideRig) follow(id string) string {
 	return r.asReader(r.steps[id])
 }
 
-// restartMultus makes Multus choose its primary network anew. It must then attach a pod exactly once.
+// restartMultus makes Multus choose its primary network again. It must then attach a pod exactly once.
 func (r *guideRig) restartMultus() {
 	r.t.Helper()
 	r.run("kubectl -n kube-system delete pods -l app=multus --field-selector spec.nodeName=" + r.node.Name)

@@ -10,12 +10,12 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
-	"runtime"
 	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weftnet/weft/test/lab/audit"
 )
 
 // patience is how long the attempts may make no progress before the unfinished ones count as failed. The kernel
@@ -25,27 +25,7 @@ const patience = 200 * time.Millisecond
 
 // in calls f in one of the node's network namespaces.
 func (n *node) in(netns string, f func() error) error {
-	target, err := os.Open(n.Path(netns))
-	if err != nil {
-		return err
-	}
-	defer target.Close()
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	own, err := os.Open("/proc/thread-self/ns/net")
-	if err != nil {
-		return err
-	}
-	defer own.Close()
-	if err := unix.Setns(int(target.Fd()), unix.CLONE_NEWNET); err != nil {
-		return err
-	}
-	defer func() {
-		if err := unix.Setns(int(own.Fd()), unix.CLONE_NEWNET); err != nil {
-			panic(err) // other goroutines would run in the wrong namespace
-		}
-	}()
-	return f()
+	return audit.InNamespace(n.Path(netns), f)
 }
 
 // attempt is one connection to an echo server of its own. Its sockets never block.
