@@ -19,6 +19,8 @@ func StaleStatus(pod *corev1.Pod) string {
 	hasPrimary := slices.ContainsFunc(entries, func(e netstatus.Entry) bool { return e.Default })
 	switch ip := podsandbox.IP(pod); {
 	case len(entries) == 0:
+	case pod.Status.Phase == corev1.PodPending && !podsandbox.Exists(pod):
+		return "the kubelet reports no sandbox yet, which is normal during an image pull"
 	case pod.Status.Phase != "" && !podsandbox.Exists(pod): // a manifest has no phase
 		return "the kubelet reports no sandbox, so network-status is not current"
 	case ip != "" && hasPrimary && !netstatus.Describes(entries, ip):

@@ -31,7 +31,7 @@ type clusterDoctor struct {
 	agents map[string]*cluster.Agent // by node; empty before installation
 	sets   []*daemonSet
 	nads   []rest.Object
-	pods   []get.Pod // unfinished pods that request networks
+	pods   []get.Pod // unfinished pods that request networks, except during an image pull
 
 	invalid map[string]bool // objects in which lint found a fault
 
@@ -150,13 +150,21 @@ func (d *clusterDoctor) checkPods(ctx context.Context) []rest.Object {
 		return nil
 	}
 	objects = slices.DeleteFunc(objects, needsNoNetworks)
-	var incomplete []string
+	pulling := explain.Pulling(ctx, d.api)
+	var incomplete, starting []string
 	for _, o := range objects {
 		p := get.ParsePod(o)
+		if p.Stale && pulling(o) {
+			starting = append(starting, p.Namespace+"/"+p.Name)
+			continue
+		}
 		d.pods = append(d.pods, p)
 		if !p.Complete {
 			incomplete = append(incomplete, p.Namespace+"/"+p.Name)
 		}
+	}
+	if len(starting) > 0 {
+		d.info("pods", "waiting for an image pull: %s", output.Some(starting))
 	}
 	if len(incomplete) > 0 {
 		d.add(ResultWarn, "pods", "requested networks are not attached to "+output.Some(incomplete), "weft explain pod "+incomplete[0])

@@ -11,6 +11,7 @@ import (
 
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/cli/explain"
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/facts"
@@ -74,6 +75,7 @@ func (r *Report) nodePods(ctx context.Context, name string, api *rest.Client) {
 		return
 	}
 	var agent *cluster.Agent
+	pulling := explain.Pulling(ctx, api)
 	requesting := 0
 	for _, o := range objects {
 		var pod corev1.Pod
@@ -87,7 +89,8 @@ func (r *Report) nodePods(ctx context.Context, name string, api *rest.Client) {
 			continue
 		}
 		requesting++
-		if p := get.ParsePod(o); !p.Complete {
+		p := get.ParsePod(o)
+		if starting := p.Stale && pulling(o); !p.Complete && !starting {
 			full := p.Namespace + "/" + p.Name
 			r.add(ResultWarn, "pods", full+": "+p.Problem, "weft explain pod "+full)
 		}

@@ -31,12 +31,15 @@ func (ex *examination) readEvents(ctx context.Context) {
 	}
 }
 
+// eventUID identifies a pod in events, and excludes an earlier pod with the same name. The kubelet reports on a
+// static pod under the UID in the mirror annotation.
+func eventUID(pod *corev1.Pod) string {
+	return cmp.Or(pod.Annotations[corev1.MirrorPodAnnotationKey], string(pod.UID))
+}
+
 // podEvents returns a pod's events, oldest first.
 func podEvents(ctx context.Context, api rest.Finder, pod *corev1.Pod) (events []event, _ error) {
-	// The UID excludes the events of an earlier pod with the same name. The kubelet
-	// reports on a static pod under the UID in the mirror annotation.
-	uid := cmp.Or(pod.Annotations[corev1.MirrorPodAnnotationKey], string(pod.UID))
-	list, err := rest.List[corev1.Event](ctx, api, rest.Query{Resource: rest.Events(), Namespace: pod.Namespace, Fields: "involvedObject.uid=" + uid})
+	list, err := rest.List[corev1.Event](ctx, api, rest.Query{Resource: rest.Events(), Namespace: pod.Namespace, Fields: "involvedObject.uid=" + eventUID(pod)})
 	for _, e := range list {
 		events = append(events, newEvent(e.Reason, e.Message, cause.FromAnnotations(e.Annotations), eventTime(&e)))
 	}

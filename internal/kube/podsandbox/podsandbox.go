@@ -12,7 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Exists reports whether the kubelet reports a sandbox. The report lags while the first image is pulled.
+// Exists reports whether the kubelet reports a sandbox. Older kubelets do so only after the image pull.
 func Exists(pod *corev1.Pod) bool {
 	i := slices.IndexFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool { return c.Type == corev1.PodReadyToStartContainers })
 	if i >= 0 {
