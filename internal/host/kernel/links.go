@@ -55,9 +55,13 @@ func (n *Netns) links(list func() ([]netlink.Link, error)) ([]Link, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list addresses of %s: %w", n.path, err)
 	}
+	byLink := map[int][]netlink.Addr{}
+	for _, a := range addrs {
+		byLink[a.LinkIndex] = append(byLink[a.LinkIndex], a)
+	}
 	all := make([]Link, 0, len(links))
 	for _, l := range links {
-		all = append(all, n.toLink(l, addrs))
+		all = append(all, n.toLink(l, byLink[l.Attrs().Index]))
 	}
 	fillStacking(all, links)
 	slices.SortFunc(all, func(a, b Link) int { return a.Index - b.Index })
@@ -96,6 +100,7 @@ func basicLink(l netlink.Link) Link {
 	}
 }
 
+// toLink converts a link and its own addresses.
 func (n *Netns) toLink(l netlink.Link, addrs []netlink.Addr) Link {
 	attrs, link := l.Attrs(), basicLink(l)
 	link.PCI = n.pciOf(l)
@@ -111,7 +116,7 @@ func (n *Netns) toLink(l netlink.Link, addrs []netlink.Addr) Link {
 	}
 	slices.Sort(link.AltNames)
 	for _, a := range addrs {
-		if a.LinkIndex != attrs.Index || a.IPNet == nil {
+		if a.IPNet == nil {
 			continue
 		}
 		if ip, ok := netip.AddrFromSlice(a.IP); ok {

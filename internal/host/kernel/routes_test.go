@@ -38,7 +38,7 @@ func pod(t *testing.T) *kernel.Netns {
 	return n
 }
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
