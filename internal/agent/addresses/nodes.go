@@ -161,5 +161,5 @@ func hostLinkOf(nad *informers.NAD, links []kernel.Link) (name string, tagged bo
 		}
 		name, _ = choice.Resolve(candidates) // the planner has reported an error
 	}
-	return name, cmp.Or(conf.VLAN, conf.VLANID) != 0
+	return name, conf.Tag() != 0
 }

@@ -85,7 +85,7 @@ func (l nodeLink) isOn(network string, nad plan.NAD, podNode string) (connected,
 	conf := plugin.Settings()
 	selected, _ := l.report.HostLink(network, nad.HostLink)
 	link := cmp.Or(selected, conf.Master, plugin.Bridge())
-	if vlan := cmp.Or(conf.VLAN, conf.VLANID); vlan != 0 && link != "" {
+	if vlan := conf.Tag(); vlan != 0 && link != "" {
 		return l.link == fmt.Sprintf("%s.%d", link, vlan), true
 	}
 	reaches := plugin.Traits().LinkKey != facts.BridgeKey || l.node == podNode || l.report.Bridges[link]

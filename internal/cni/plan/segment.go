@@ -22,5 +22,5 @@ func (n NAD) Segment() string {
 			rest = network.Name + string(plugin.Bytes())
 		}
 	}
-	return fmt.Sprint(cmp.Or(n.HostLink, conf.Master, conf.Bridge, n.ResourceName, rest), " ", cmp.Or(conf.VLAN, conf.VLANID))
+	return fmt.Sprint(cmp.Or(n.HostLink, conf.Master, conf.Bridge, n.ResourceName, rest), " ", conf.Tag())
 }

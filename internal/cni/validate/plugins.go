@@ -150,7 +150,7 @@ func (c *checker) plugin(p netconf.Plugin, network string, persistent bool) {
 	}
 	c.Addressing = Addressing{Object: c.Object, IPAM: p.IPAM, Pool: p.IPAM, MAC: c.MAC}
 	if link := cmp.Or(conf.Master, conf.Bridge); link != "" {
-		c.Link = fmt.Sprint(link, " ", cmp.Or(conf.VLAN, conf.VLANID))
+		c.Link = fmt.Sprint(link, " ", conf.Tag())
 	}
 	if p.IPAM == hostLocal {
 		c.Pool += "/" + network
