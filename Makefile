@@ -228,7 +228,7 @@ e2e-machine: ## run the scenarios on a VM node with an emulated SR-IOV NIC
 	cd $(LAB) && $(TEST) $(E2E) -run '^TestMachine$$' ./e2e/...
 
 # Scenarios that emulate a VM as a node. TestDeviceExamples does too, but needs two nodes.
-EMULATED := TestMachine|TestTwoMachines|TestWorkloadClaims|TestSharedRDMA|TestAppArmor|TestCilium|TestLostBondAndVLAN|TestKubeVirt|TestUpgrade|TestClaimedVFForVM
+EMULATED := TestMachine|TestTwoMachines|TestWorkloadClaims|TestSharedRDMA|TestAppArmor|TestCilium|TestLostBondAndVLAN|TestKubeVirt|TestUpgrade|TestClaimedVFForVM|TestLANGuideVLAN
 
 # The parts are independent, so each runs alone and make -k continues after a failure.
 FULL := $(addprefix e2e-full-,nodes machines two-nodes containerd api kubevirt istio)
