@@ -29,7 +29,7 @@ func headlines() []headline {
 	return []headline{
 		{`1 pod, 1 network: ADD`, "Attach a pod with one network"},
 		{`1 pod, 8 networks: DEL`, "Detach a pod with eight networks"},
-		{`(\d+) pods at once, 2 networks: ADD`, "Attach one of $1 pods at once"},
+		{`(\d+) pods at once, 2 networks: ADD`, "Attach $1 pods at once"},
 		{`(\d+) pods, 2 networks: time until all are Running`, "Start $1 pods"},
 		{`([\d,]+) NADs: daemon's peak RSS`, "The daemon's memory with $1 NADs"},
 		{`1 address: ADD`, "Allocate an address"},
