@@ -80,9 +80,10 @@ func figures(page string) (string, error) {
 		fmt.Fprintf(&b, "| %s | %s | %s |\n", regexp.MustCompile(h.pattern).ReplaceAllString(row[1], h.name), row[2], other)
 	}
 	machine := regexp.MustCompile(`(?m)^\d+ cores .+, Linux [^, ]+`).FindString(page)
-	if machine == "" {
-		return "", fmt.Errorf("%s does not describe the host", performanceFile)
+	version := regexp.MustCompile(`(?m)^Weft .+ \(commit \w+\)`).FindString(page)
+	if machine == "" || version == "" {
+		return "", fmt.Errorf("%s does not name the host and the version", performanceFile)
 	}
-	fmt.Fprintf(&b, "\nMeasured with `make bench` on %s. [Performance](%s) has all results.\n\n", machine, performanceFile)
+	fmt.Fprintf(&b, "\n%s, measured with `make bench` on %s. [Performance](%s) has all results.\n\n", version, machine, performanceFile)
 	return b.String(), nil
 }

@@ -116,7 +116,7 @@ type bench struct {
 	builder      build.Builder
 	weft, multus build.Set
 	version      string           // of Weft
-	kubernetes   string           // its version
+	controlPlane string           // its versions
 	dir          string           // on a real disk
 	rows         []row            // of the current part
 	cpu          map[column]usage // of the current part, if it has a table of CPU times
@@ -155,7 +155,7 @@ func (b *bench) build(ctx context.Context) (err error) {
 		}
 		b.weft.Dir = filepath.Dir(path)
 	}
-	if _, b.kubernetes, err = b.builder.Kubernetes(ctx, lab.OptionsFromEnv().Kubernetes); err != nil {
+	if b.controlPlane, err = describeControlPlane(ctx, b.builder, lab.OptionsFromEnv().Kubernetes); err != nil {
 		return err
 	}
 	if slices.Contains(b.parts, "pods") {
@@ -180,7 +180,7 @@ func run(ctx context.Context, o options) error {
 	if b.version, err = describeVersion(ctx); err != nil {
 		return err
 	}
-	r, err := loadReport(o.docs, host+", Kubernetes "+strings.TrimPrefix(b.kubernetes, "v"))
+	r, err := loadReport(o.docs, host+", "+b.controlPlane)
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,10 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"strings"
+
+	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/lab/build"
 )
 
 // describeVersion names the checkout by its commit and the changelog's newest release.
@@ -30,4 +34,19 @@ func newestRelease(changelog []byte) string {
 		return "after " + release
 	}
 	return release
+}
+
+// describeControlPlane builds Kubernetes, and names its version. It names etcd's too, which decides whether
+// the API server can stream a list and serve it from its cache.
+func describeControlPlane(ctx context.Context, builder build.Builder, kubernetes string) (string, error) {
+	set, version, err := builder.Kubernetes(ctx, kubernetes)
+	if err != nil {
+		return "", err
+	}
+	args := append(set.Command(lab.Etcd), "--version")
+	out, err := exec.CommandContext(ctx, args[0], args[1:]...).Output()
+	if err != nil {
+		return "", fmt.Errorf("determine the version of etcd: %w", err)
+	}
+	return fmt.Sprintf("Kubernetes %s, etcd %s", strings.TrimPrefix(version, "v"), regexp.MustCompile(`\d[\d.]+`).Find(out)), nil
 }
