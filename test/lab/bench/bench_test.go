@@ -5,6 +5,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"encoding/xml"
 	"errors"
 	"fmt"
@@ -106,6 +107,28 @@ func TestPageNamesEachVersionAndLeadsWithTheMainRows(t *testing.T) {
 	want := []string{"Weft 1.2.0 and after 1.2.0,", "<main>", "<other>"}
 	if got := regexp.MustCompile(strings.Join(want, "|")).FindAllString(string(page), -1); !slices.Equal(got, want) {
 		t.Errorf("the page has %q, want %q", got, want)
+	}
+}
+
+func TestPublishedPageHasEveryPartAndMatchesItsResults(t *testing.T) {
+	const docs = "../../../docs/development"
+	var r report
+	stored, err := os.ReadFile(filepath.Join(docs, "performance.json"))
+	if err := errors.Join(err, json.Unmarshal(stored, &r)); err != nil {
+		t.Fatal(err)
+	}
+	for _, p := range parts() {
+		if got := r.Parts[p.name]; got.Failed || len(got.Rows) == 0 {
+			t.Errorf("part %s has no complete results; run make bench BENCHFLAGS=-parts=%[1]s", p.name)
+		}
+	}
+	dir := t.TempDir()
+	if err := r.save(dir); err != nil {
+		t.Fatal(err)
+	}
+	want, _ := os.ReadFile(filepath.Join(dir, "performance.md"))
+	if got, err := os.ReadFile(filepath.Join(docs, "performance.md")); err != nil || !slices.Equal(got, want) {
+		t.Errorf("performance.md differs from page.tmpl with the stored results (%v); want:\n%s", err, want)
 	}
 }
 
