@@ -91,13 +91,17 @@ func (r *policyRig) object(nodes ...string) *lease.Lease {
 	return l
 }
 
+// heldByNodes replaces the holders and their labels. Like an agent, it keeps the other labels.
 func heldByNodes(nodes ...string) func(*lease.Lease) {
 	return func(l *lease.Lease) {
+		for _, h := range l.Spec.Holders {
+			delete(l.Labels, lease.NodeLabel(h.Node))
+		}
 		l.Spec.Holders = nil
 		for _, node := range nodes {
 			l.Spec.Holders = append(l.Spec.Holders, lease.Holder{Node: node, Token: node, Pod: lease.Reference{Namespace: "default", Name: "web"}})
+			l.Labels[lease.NodeLabel(node)] = ""
 		}
-		l.Labels = lease.Object(l.Spec.Space, "", netip.MustParseAddr(l.Spec.Address), l.Spec.Holders...).Labels
 	}
 }
 

@@ -147,7 +147,7 @@ func TestOperatorWatchesEachKindOnce(t *testing.T) {
 		{"driver", "--enable-network-driver", "clusterconfigs nodeconfigs nodes(metadata)"},
 		{"ipam", "--enable-ipam", "addressleases network-attachment-definitions nodes"},
 		{"services", "--enable-services", "endpointslices network-attachment-definitions nodes(metadata) pods services"},
-		{"placement", "--enable-placement", "network-attachment-definitions(metadata) nodes pods(kube-system)"},
+		{"placement", "--enable-placement", "network-attachment-definitions nodes pods(kube-system)"}, // ranges by node are in spec.config
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newCacheRig(t)
