@@ -227,8 +227,8 @@ e2e-node: ## run the scenarios on a node made of namespaces (TESTS='Status|HotPl
 e2e-machine: ## run the scenarios on a VM node with an emulated SR-IOV NIC
 	cd $(LAB) && $(TEST) $(E2E) -run '^TestMachine$$' ./e2e/...
 
-# Scenarios that emulate a VM as a node. TestDeviceExamples does too, but needs two nodes.
-EMULATED := TestMachine|TestTwoMachines|TestWorkloadClaims|TestSharedRDMA|TestAppArmor|TestCilium|TestLostBondAndVLAN|TestKubeVirt|TestUpgrade|TestClaimedVFForVM|TestLANGuideVLAN
+# Scenarios that emulate a VM as a node. TestDeviceExamples and TestLANGuideVLAN do too, but need two nodes.
+EMULATED := TestMachine|TestTwoMachines|TestWorkloadClaims|TestSharedRDMA|TestAppArmor|TestCilium|TestLostBondAndVLAN|TestKubeVirt|TestUpgrade|TestClaimedVFForVM
 
 # The parts are independent, so each runs alone and make -k continues after a failure.
 FULL := $(addprefix e2e-full-,nodes machines two-nodes containerd api kubevirt istio)
@@ -246,7 +246,7 @@ e2e-full-machines:
 	cd $(LAB) && WEFT_E2E_FULL=1 $(TEST) $(E2E) $(call select,$(EMULATED),) ./e2e/...
 
 e2e-full-two-nodes:
-	cd $(LAB) && NODES=2 $(TEST) $(E2E) -run '^Test(PodsOfAllNodes|Diagnosis|IPAM|IPAMEdits|IPAMZones|LostLeasedInterface|Policy|UnlikeNodes|Tutorial|Guides|Examples|DeviceExamples|MigrationThickMultus|MigrationThinDaemonSet|MigrationHalfway|MigrationForCRIO|LANFaults|LANGuide|Restore)$$' ./e2e/...
+	cd $(LAB) && NODES=2 $(TEST) $(E2E) -run '^Test(PodsOfAllNodes|Diagnosis|IPAM|IPAMEdits|IPAMZones|LostLeasedInterface|Policy|UnlikeNodes|Tutorial|Guides|Examples|DeviceExamples|MigrationThickMultus|MigrationThinDaemonSet|MigrationHalfway|MigrationForCRIO|LANFaults|LANGuide|LANGuideVLAN|Restore)$$' ./e2e/...
 
 e2e-full-containerd:
 	cd $(LAB) && CONTAINERD_VERSION=1.7 $(TEST) $(E2E) -run '^Test(ContainerdVersion|Connectivity|Status|Addresses|HotPlug|NetworkDriver)$$' ./e2e/...
