@@ -96,11 +96,29 @@ func (a Alternative) matches(l Link) bool {
 	})
 }
 
+// among returns the links that the alternative matches. A link with only single addresses in the subnet, as
+// kube-ipvs0 has for load balancers, counts only if no other does.
+func (a Alternative) among(links []Link) []Link {
+	var all, withSubnet []Link
+	for _, l := range links {
+		if a.matches(l) {
+			all = append(all, l)
+		}
+		if slices.ContainsFunc(l.Addrs, func(p netip.Prefix) bool { return a.Subnet.Contains(p.Addr()) && !p.IsSingleIP() }) {
+			withSubnet = append(withSubnet, l)
+		}
+	}
+	if len(withSubnet) > 0 {
+		return withSubnet
+	}
+	return all
+}
+
 // Resolve returns the name of the link that the first matching alternative matches. If that alternative
 // matches several, it fails, because a later one could silently select another network.
 func (c Choice) Resolve(links []Link) (string, error) {
 	for _, a := range c {
-		switch found := slices.DeleteFunc(slices.Clone(links), func(l Link) bool { return !a.matches(l) }); len(found) {
+		switch found := a.among(links); len(found) {
 		case 0:
 		case 1:
 			return found[0].Name, nil

@@ -19,6 +19,9 @@ func TestFirstMatchingAlternativeChoosesOneLink(t *testing.T) {
 		{Name: "eno1", Addrs: []netip.Prefix{netip.MustParsePrefix("10.0.0.5/8")}},
 		{Name: "ens1f0", AltNames: []string{"enp3s0f0", "data"}},
 		{Name: "ens1f1", AltNames: []string{"enp3s0f1"}, Addrs: []netip.Prefix{netip.MustParsePrefix("192.0.2.7/24"), netip.MustParsePrefix("fd00::7/64")}},
+		{Name: "kube-ipvs0", Addrs: []netip.Prefix{
+			netip.MustParsePrefix("192.0.2.80/32"), netip.MustParsePrefix("fd00::80/128"), netip.MustParsePrefix("198.51.100.1/32"),
+		}},
 	}
 	for annotation, want := range map[string]string{
 		"ens1f0":             "ens1f0",
@@ -26,6 +29,8 @@ func TestFirstMatchingAlternativeChoosesOneLink(t *testing.T) {
 		"eth1, enp*s0f1,":    "ens1f1",
 		"e*f0":               "ens1f0", // by two of its names
 		"192.0.2.1/24, eno1": "ens1f1",
+		"198.51.100.0/24":    "kube-ipvs0",
+		"0.0.0.0/0":          "matches several links of the node: eno1 (10.0.0.5/8), ens1f1 (192.0.2.7/24);",
 		"fd00::/32":          "ens1f1",
 		"ens1f[01], eno1":    `"ens1f[01]" matches several links of the node: ens1f0, ens1f1 (192.0.2.7/24)`,
 		"eth1, 10.1.0.0/16":  "matches no link of the node, which has eno1 (10.0.0.5/8), ens1f0, ens1f1 (192.0.2.7/24)",
