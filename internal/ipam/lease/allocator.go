@@ -52,6 +52,9 @@ type Config struct {
 	// Avoid, if set, returns the addresses of a network's range that other hosts are known to have. They are
 	// not picked, but a pod or a claim that names one gets it: a VM can itself be a node.
 	Avoid func(ctx context.Context, network string, from ipam.Range) (ipam.Set, error)
+	// Spare, if set, returns those of Avoid's addresses that are meant for this node's pods. It costs a request,
+	// so it is called only when a range has no other address left.
+	Spare func(ctx context.Context) (ipam.Set, error)
 	Log   *slog.Logger
 }
 
@@ -261,6 +264,8 @@ type assignment struct {
 	picking           bool // the address that is being leased is a new one of Weft's choice
 }
 
+func (s *assignment) avoided() ipam.Set { return ipam.Set(s.from.Usable).Subtract(s.pickable) }
+
 func (a *Allocator) assignments(journal string, owner Owner, r *ipam.Request) []*assignment {
 	assignments := make([]*assignment, len(r.Ranges))
 	for i, from := range r.Ranges {
@@ -334,8 +339,25 @@ func (a *Allocator) leaseNew(ctx context.Context, s *assignment) error {
 			return err
 		}
 	}
-	err := a.picker.pick(ctx, s, func(addr netip.Addr) error { return a.createPicked(ctx, s, addr) })
-	return a.claims.unblock(ctx, s, err)
+	return a.claims.unblock(ctx, s, a.leaseFree(ctx, s))
+}
+
+// leaseFree leases a pickable address, or else one of Config.Spare.
+func (a *Allocator) leaseFree(ctx context.Context, s *assignment) error {
+	create := func(addr netip.Addr) error { return a.createPicked(ctx, s, addr) }
+	err := a.picker.pick(ctx, s, create)
+	if !errors.Is(err, ErrFull) || a.cfg.Spare == nil || len(s.avoided()) == 0 {
+		return err
+	}
+	spare, errSpare := a.cfg.Spare(ctx)
+	if errSpare != nil {
+		return fmt.Errorf("%w; cannot tell whether some are meant for this node's pods: %w", err, errSpare)
+	}
+	if spare = spare.Intersect(s.avoided()); len(spare) == 0 {
+		return err
+	}
+	s.pickable = ipam.NewSet(slices.Concat(s.pickable, spare)...)
+	return a.picker.pick(ctx, s, create)
 }
 
 // createPicked leases a picked address, or returns ErrExists if it is taken in any space of its segment.

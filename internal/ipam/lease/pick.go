@@ -60,8 +60,8 @@ func (p *picker) pick(ctx context.Context, a *assignment, create func(netip.Addr
 	if r.Space != "" {
 		pool += fmt.Sprintf(" (network_name %q)", r.Space)
 	}
-	if !slices.Equal(a.pickable, a.from.Usable) {
-		pool += ", apart from those of nodes"
+	if nodes := a.avoided(); len(nodes) > 0 {
+		pool += fmt.Sprintf(", because nodes have %d of its addresses, such as %s", nodes.Size(), nodes[0].First)
 	}
 	errFull := fmt.Errorf(`%w in range %s; enlarge the range, or run "weft get addresses -A" to see the holders`, ErrFull, pool)
 	if freed, full := s.stillFull(ctx); full || len(s.usable) == 0 {
