@@ -64,7 +64,8 @@ type Agent struct {
 	recent     *status.Recent
 	reportNow  wake.Signal // wakes the node report
 
-	takeoverErr error // why a whereabouts takeover could not be ended at startup
+	ownAddresses ownAddresses // only the node report uses it
+	takeoverErr  error        // why a whereabouts takeover could not be ended at startup
 }
 
 // New builds an agent from a valid configuration, without touching the node.

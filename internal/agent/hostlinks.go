@@ -6,9 +6,12 @@ package agent
 import (
 	"net/netip"
 	"sync"
+	"time"
 
+	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
 	"github.com/weftnet/weft/internal/cni/hostlink"
 	"github.com/weftnet/weft/internal/cni/hostlink/local"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/kube/informers"
 	"github.com/weftnet/weft/internal/kube/nodereport"
 )
@@ -16,8 +19,20 @@ import (
 // maxListedNADs bounds nodereport.Report.HostLinks.
 const maxListedNADs = 32
 
+// maxListedLinks bounds nodereport.Report.Stack.
+const maxListedLinks = 128
+
 // maxListedAddresses bounds nodereport.Report.Addresses.
 const maxListedAddresses = 64
+
+// addressesEvery is how often the node's addresses are read for its report. A node can have thousands.
+const addressesEvery = time.Minute
+
+// ownAddresses is the last value of nodereport.Report.Addresses.
+type ownAddresses struct {
+	byLink map[string][]netip.Addr
+	read   time.Time
+}
 
 // reportLinks adds what r says about the node's links.
 func (a *Agent) reportLinks(r *nodereport.Report) {
@@ -27,10 +42,40 @@ func (a *Agent) reportLinks(r *nodereport.Report) {
 	nads := a.cluster.NADs()
 	list := sync.OnceValues(local.Links)
 	reportHostLinks(r, nads, list)
-	if len(nads) > 0 {
-		links, _ := list() // the addresses are then unknown
-		r.Addresses = linkAddresses(links)
+	if len(nads) == 0 {
+		return
 	}
+	listed := len(r.Links) > 0
+	if listed || time.Since(a.ownAddresses.read) >= addressesEvery {
+		links, _ := list() // the addresses are then unknown
+		a.ownAddresses = ownAddresses{linkAddresses(links), time.Now()}
+	}
+	r.Addresses = a.ownAddresses.byLink
+	r.Stack = usedStack(a.links.State().Stack, r.Addresses, a.observer.Sandboxes())
+}
+
+// usedStack returns the entries that pods use or that lead to an address of the node. Others come and go with VFs.
+func usedStack(stack facts.Stack, addresses map[string][]netip.Addr, sandboxes []*recordwatch.Sandbox) facts.Stack {
+	used := map[facts.Wire]bool{}
+	for link := range addresses {
+		used[stack.Of(link)] = true
+		used[facts.Wire{Link: stack.Of(link).Link}] = true // a network can add the tag itself
+	}
+	for _, s := range sandboxes {
+		for _, w := range s.Wires {
+			used[stack.Of(w.Link)] = true
+		}
+	}
+	kept := facts.Stack{}
+	for name, wire := range stack {
+		if used[wire] {
+			kept[name] = wire
+		}
+	}
+	if len(kept) > maxListedLinks {
+		return nil
+	}
+	return kept
 }
 
 // linkAddresses omits addresses without a subnet, which come and go with Services and pods.

@@ -4,6 +4,7 @@
 package agent_test
 
 import (
+	"flag"
 	"fmt"
 	"net/netip"
 	"os"
@@ -15,6 +16,8 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/test/binaries"
 )
+
+var baseline = flag.String("baseline", "", "`directory` with the binaries of a release, with which benchmarks compare")
 
 // putPeers adds pods whose addresses are not adjacent, so that none are merged.
 func (r *policyRig) putPeers(n int) {
@@ -45,21 +48,32 @@ func median(all []time.Duration) float64 {
 	return all[len(all)/2].Seconds() * 1000
 }
 
-// BenchmarkPolicyADD alternates between the ADD of a selected pod and one on a node without policy.enabled.
+// BenchmarkPolicyADD alternates between the ADD of a selected pod and one on a node without policy.enabled. With
+// -baseline, that other node runs the given release, with policies. The target for 250 pods is 10% more than 0.6.0.
 func BenchmarkPolicyADD(b *testing.B) {
-	for _, peers := range []int{10, 1000} {
-		b.Run(fmt.Sprint("peers=", peers), func(b *testing.B) {
-			off := newPolicyRig(b)
-			delete(off.config, "policy")
-			off.onHost(delLAN) // the next rig creates it again
-			on := newPolicyRig(b)
-			on.putPeers(peers - 1)
-			on.putPolicy("default", "lan", fromWeb)
-			rigs, took := []*policyRig{off, on}, [2][]time.Duration{}
+	for _, size := range []struct{ peers, pods int }{{10, 1}, {1000, 1}, {10, 250}} {
+		b.Run(fmt.Sprint("peers=", size.peers, "/pods=", size.pods), func(b *testing.B) {
+			other := newPolicyRig(b)
+			other.onHost(delLAN) // the next rig creates it again
+			if *baseline == "" {
+				delete(other.config, "policy")
+			} else {
+				other.weft = *baseline
+			}
+			rigs := []*policyRig{other, newPolicyRig(b)}
+			var took [2][]time.Duration
 			for i, r := range rigs {
+				r.putPeers(size.peers - 1)
+				r.putPolicy("default", "lan", fromWeb)
 				r.config["log"] = map[string]any{"level": "info"}
 				r.useBridge(fmt.Sprint("cni", i))
 				r.attach() // starts the watch of the peers
+				for n := 1; n < size.pods; n++ {
+					name := fmt.Sprint("running", n)
+					r.server.Apply(r.pod(name, "lan"))
+					r.netns = kerneltest.Netns(b).Path()
+					r.add(name, "lan")
+				}
 			}
 			for n := 0; b.Loop(); n++ {
 				for i, r := range rigs {
@@ -75,7 +89,7 @@ func BenchmarkPolicyADD(b *testing.B) {
 				}
 			}
 			b.ReportMetric(0, "ns/op")
-			b.ReportMetric(median(took[0]), "ms-without")
+			b.ReportMetric(median(took[0]), "ms-other")
 			b.ReportMetric(median(took[1]), "ms-selected")
 			b.ReportMetric(100*(median(took[1])/median(took[0])-1), "%-more")
 		})

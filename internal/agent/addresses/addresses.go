@@ -83,9 +83,11 @@ func New(o Options, log *slog.Logger) (*Manager, error) {
 		order: ipam.Order(o.Config.IPAM.Order), probe: o.Config.IPAM.Probe, cluster: o.Cluster,
 		records: leases.Records{StateDir: o.Config.StateDir, Boot: journal.BootID(), SocketDir: o.Config.SocketDir},
 	}
+	nodes := newNodeAddresses(o.Cluster, store, o.Config.PodNamespace, o.Config.NodeName, log)
 	m.Allocator = lease.New(lease.Config{
 		Store: store, Node: o.Config.NodeName, Journal: m.records.Journal, Check: m.check, InUse: m.inUse, Running: m.running, Log: log,
-		Avoid:    newNodeAddresses(o.Cluster, store, o.Config.PodNamespace, log).on,
+		Avoid:    nodes.on,
+		Spare:    nodes.spare,
 		Forbids:  newRequestRules(o.Config.CNI, o.Cluster.LiveNAD).forbids,
 		Conflict: func(u lease.Use, err error) { m.warn(u.Pod, ReasonConflict, err) },
 		Replaced: func(pod lease.Reference, message string) {

@@ -6,18 +6,23 @@ package addresses
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/weftnet/weft/internal/cni/hostlink"
+	"github.com/weftnet/weft/internal/cni/hostlink/local"
 	"github.com/weftnet/weft/internal/cni/netconf"
-	"github.com/weftnet/weft/internal/facts"
+	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/ipam/lease"
@@ -55,12 +60,14 @@ func (r *recent[T]) get(ctx context.Context) (T, error) {
 type nodeAddresses struct {
 	nad         func(namespace, name string) (*informers.NAD, bool)
 	links       recent[[]kernel.Link]
-	internalIPs recent[ipam.Set]
+	internalIPs recent[ipam.Set] // of all nodes
+	ownIPs      recent[ipam.Set] // the InternalIPs of this node
 }
 
-func newNodeAddresses(cluster *informers.Cluster, store *lease.API, namespace string, log *slog.Logger) *nodeAddresses {
+func newNodeAddresses(cluster *informers.Cluster, store *lease.API, namespace, node string, log *slog.Logger) *nodeAddresses {
 	n := &nodeAddresses{nad: cluster.NAD}
-	n.links.read = hostLinks
+	n.links.read = func(context.Context) ([]kernel.Link, error) { return local.All() }
+	n.ownIPs.read = func(ctx context.Context) (ipam.Set, error) { return internalIPsOf(ctx, store.Client(), node) }
 	n.internalIPs.read = func(ctx context.Context) (ipam.Set, error) {
 		ips, err := store.NodeAddresses(ctx, cmp.Or(namespace, "kube-system"))
 		if code := rest.Code(err); errors.Is(err, lease.ErrMissing) || code == http.StatusNotFound || code == http.StatusForbidden {
@@ -70,15 +77,6 @@ func newNodeAddresses(cluster *informers.Cluster, store *lease.API, namespace st
 		return ips, err
 	}
 	return n
-}
-
-func hostLinks(context.Context) ([]kernel.Link, error) {
-	ns, err := kernel.OpenNetns("/proc/thread-self/ns/net")
-	if err != nil {
-		return nil, err
-	}
-	defer ns.Close()
-	return ns.Links()
 }
 
 // on implements lease.Config.Avoid. A network shares the nodes' segment if this node has an address of its
@@ -92,8 +90,12 @@ func (n *nodeAddresses) on(ctx context.Context, network string, from ipam.Range)
 		return nil, nil // saves parsing the NAD
 	}
 	namespace, name, _ := strings.Cut(network, "/")
-	if nad, ok := n.nad(namespace, name); ok {
-		links = segmentLinks(nad, links)
+	if cached, ok := n.nad(namespace, name); ok {
+		nad := plan.NewNAD(cached.Config, cached.Annotations)
+		if moved := addressesIn(from, movedBy(nad, links)); len(moved) > 0 && len(ipam.Set(from.Usable).Subtract(ipam.NewSet(moved...))) == 0 {
+			return nil, nil // the range has only addresses that leave the node with their NIC
+		}
+		links = linksOn(nad, links)
 	}
 	own := addressesIn(from, links)
 	if len(own) == 0 {
@@ -118,48 +120,81 @@ func addressesIn(from ipam.Range, links []kernel.Link) (found []ipam.Interval) {
 	return found
 }
 
-// segmentLinks returns the links that may be on a NAD's segment: its host link and those on top of that. If
-// the NAD names no link, as with SR-IOV, any may be.
-func segmentLinks(nad *informers.NAD, links []kernel.Link) []kernel.Link {
-	name, tagged := hostLinkOf(nad, links)
-	if name == "" {
+// linksOn returns the links that may be on a NAD's wire. If the NAD names no link, as with SR-IOV, any may be.
+func linksOn(nad plan.NAD, links []kernel.Link) (found []kernel.Link) {
+	var selected string
+	if choice, err := hostlink.Parse(nad.HostLink); err == nil {
+		selected, _ = choice.Resolve(local.Candidates(links)) // the planner has reported an error
+	}
+	stack := kernel.StackOf(links)
+	wire := nad.Wire(selected, stack)
+	if !wire.Named() {
 		return links
 	}
-	i := slices.IndexFunc(links, func(l kernel.Link) bool { return l.Name == name || slices.Contains(l.AltNames, name) })
-	if i < 0 {
-		return nil
-	}
-	var found []kernel.Link
-	if !tagged || links[i].Kind == "bridge" { // a bridge's own address can be in any of its VLANs
-		found = append(found, links[i])
-	}
 	for _, l := range links {
-		if slices.Contains(links[i].Uppers, l.Name) && tagged == (l.Kind == "vlan") {
+		// A bridge's own address can be in any of its VLANs.
+		if wire.Same(stack.Of(l.Name)) || l.Kind == "bridge" && l.Name == wire.Link {
 			found = append(found, l)
 		}
 	}
 	return found
 }
 
-// hostLinkOf returns the name of a NAD's host link or "", and whether the NAD adds a VLAN tag.
-func hostLinkOf(nad *informers.NAD, links []kernel.Link) (name string, tagged bool) {
-	network, err := netconf.ParseNetwork([]byte(nad.Config), "spec.config")
-	if err != nil || len(network.Plugins) == 0 {
-		return "", false
+// movedBy returns the links of which host-device may move one into a pod, or nil for another plugin.
+func movedBy(nad plan.NAD, links []kernel.Link) []kernel.Link {
+	network, err := netconf.ParseNetwork([]byte(nad.Config), "")
+	if err != nil || len(network.Plugins) == 0 || network.Plugins[0].Type != "host-device" {
+		return nil
 	}
-	conf := network.Plugins[0].Settings()
-	switch network.Plugins[0].LinkKey() {
-	case facts.BridgeKey:
-		name = cmp.Or(conf.Bridge, facts.DefaultBridge)
-	case facts.MasterKey:
-		name = conf.Master
-	}
-	if choice, err := hostlink.Parse(nad.Annotations[hostlink.Annotation]); err == nil {
-		candidates := make([]hostlink.Link, len(links))
-		for i, l := range links {
-			candidates[i] = hostlink.Link{Name: l.Name, AltNames: l.AltNames, Addrs: l.Addrs}
+	var conf struct{ Device, HWAddr, PCIBusID string }
+	_ = json.Unmarshal(network.Plugins[0].Conf, &conf) // the plugin reports a wrong type
+	return slices.DeleteFunc(slices.Clone(links), func(l kernel.Link) bool {
+		switch {
+		case conf.Device != "":
+			return l.Name != conf.Device && !slices.Contains(l.AltNames, conf.Device)
+		case conf.HWAddr != "":
+			return !strings.EqualFold(l.MAC.String(), conf.HWAddr)
 		}
-		name, _ = choice.Resolve(candidates) // the planner has reported an error
+		return conf.PCIBusID != "" && l.PCI != "" && string(l.PCI) != conf.PCIBusID // a virtio link has no PCI address
+	})
+}
+
+// spare implements lease.Config.Spare. It returns the InternalIPs of this node that none of its links has.
+// A cloud lists the addresses that it has assigned to a NIC for pods in that way.
+func (n *nodeAddresses) spare(ctx context.Context) (ipam.Set, error) {
+	listed, err := n.ownIPs.get(ctx)
+	if err != nil {
+		return nil, err
 	}
-	return name, conf.Tag() != 0
+	links, err := n.links.get(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var used []ipam.Interval
+	for _, l := range links {
+		for _, p := range l.Addrs {
+			used = append(used, ipam.Interval{First: p.Addr(), Last: p.Addr()})
+		}
+	}
+	return listed.Subtract(ipam.NewSet(used...)), nil
+}
+
+func internalIPsOf(ctx context.Context, api *rest.Client, name string) (ipam.Set, error) {
+	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
+	defer cancel()
+	object, err := api.Get(ctx, rest.Nodes(), "", name)
+	if err != nil {
+		return nil, err
+	}
+	var node corev1.Node
+	if err := json.Unmarshal(object.Raw, &node); err != nil {
+		return nil, fmt.Errorf("decode node %s: %w", name, err)
+	}
+	var all []ipam.Interval
+	for _, a := range node.Status.Addresses {
+		if ip, err := netip.ParseAddr(a.Address); err == nil && a.Type == corev1.NodeInternalIP {
+			all = append(all, ipam.Interval{First: ip, Last: ip})
+		}
+	}
+	return ipam.NewSet(all...), nil
 }

@@ -17,28 +17,31 @@ import (
 func TestNodesAddressesAreAvoidedOnlyOnTheirSegment(t *testing.T) {
 	has := func(text string) []netip.Prefix { return []netip.Prefix{netip.MustParsePrefix(text)} }
 	links := []kernel.Link{
-		{Name: "eth0", AltNames: []string{"enp1s0"}, Addrs: has("10.0.0.2/24"), Uppers: []string{"shim"}},
-		{Name: "shim", Kind: "macvlan", Addrs: has("10.0.0.4/32")},
-		{Name: "eth1"},
-		{Name: "br0", Kind: "bridge", Addrs: has("fd00::2/64"), Uppers: []string{"br0.7"}},
-		{Name: "br0.7", Kind: "vlan", Addrs: has("10.7.0.2/24")},
+		{Name: "eth0", Index: 1, AltNames: []string{"enp1s0"}, Addrs: has("10.0.0.2/24")},
+		{Name: "shim", Index: 2, Lower: 1, Kind: "macvlan", Addrs: has("10.0.0.4/32")},
+		{Name: "eth1", Index: 3},
+		{Name: "br0", Index: 4, Kind: "bridge", Addrs: has("fd00::2/64")},
+		{Name: "br0.7", Index: 5, Lower: 4, VLAN: 7, Kind: "vlan", Addrs: has("10.7.0.2/24")},
 	}
 	const lan, all = "10.0.0.0/24", "10.0.0.2,10.0.0.4,10.0.0.200"
 	for name, tt := range map[string]struct{ plugin, annotation, subnet, want string }{
-		"the nodes' LAN":      {`"macvlan","master":"eth0"`, "", lan, all},
-		"a part of it":        {`"macvlan","master":"eth0"`, "", "10.0.0.192/26", "10.0.0.200"},
-		"alternative name":    {`"ipvlan","master":"enp1s0"`, "", lan, all},
-		"default master":      {`"macvlan"`, "", lan, all},
-		"SR-IOV":              {`"sriov"`, "", lan, all},
-		"chosen link":         {`"macvlan","master":"eth1"`, "enp*", lan, all},
-		"IPv6":                {`"bridge","bridge":"br0"`, "", "fd00::/64", "fd00::2,fd00::9"},
-		"the node's VLAN":     {`"bridge","bridge":"br0","vlan":7`, "", "10.7.0.0/24", "10.7.0.2"},
-		"beside that VLAN":    {`"bridge","bridge":"br0"`, "", "10.7.0.0/24", ""},
-		"another NIC":         {`"macvlan","master":"eth1"`, "", lan, ""},
-		"another chosen link": {`"macvlan"`, "eth1", lan, ""},
-		"another VLAN":        {`"vlan","master":"eth0","vlanId":5`, "", lan, ""},
-		"a new bridge":        {`"bridge"`, "", lan, ""},
-		"another subnet":      {`"macvlan","master":"eth0"`, "", "10.9.0.0/24", ""},
+		"the nodes' LAN":        {`"macvlan","master":"eth0"`, "", lan, all},
+		"a part of it":          {`"macvlan","master":"eth0"`, "", "10.0.0.192/26", "10.0.0.200"},
+		"alternative name":      {`"ipvlan","master":"enp1s0"`, "", lan, all},
+		"default master":        {`"macvlan"`, "", lan, all},
+		"SR-IOV":                {`"sriov"`, "", lan, all},
+		"chosen link":           {`"macvlan","master":"eth1"`, "enp*", lan, all},
+		"IPv6":                  {`"bridge","bridge":"br0"`, "", "fd00::/64", "fd00::2,fd00::9"},
+		"the node's VLAN":       {`"bridge","bridge":"br0","vlan":7`, "", "10.7.0.0/24", "10.7.0.2"},
+		"beside that VLAN":      {`"bridge","bridge":"br0"`, "", "10.7.0.0/24", ""},
+		"its VLAN link":         {`"macvlan","master":"br0.7"`, "", "10.7.0.0/24", "10.7.0.2"},
+		"a VLAN that reuses it": {`"bridge","bridge":"br0","vlan":8`, "", "10.7.0.0/24", ""},
+		"an ignored tag":        {`"macvlan","master":"eth0","vlan":8`, "", lan, all},
+		"another NIC":           {`"macvlan","master":"eth1"`, "", lan, ""},
+		"another chosen link":   {`"macvlan"`, "eth1", lan, ""},
+		"another VLAN":          {`"vlan","master":"eth0","vlanId":5`, "", lan, ""},
+		"a new bridge":          {`"bridge"`, "", lan, ""},
+		"another subnet":        {`"macvlan","master":"eth0"`, "", "10.9.0.0/24", ""},
 	} {
 		n := &nodeAddresses{nad: func(string, string) (*informers.NAD, bool) {
 			return &informers.NAD{Config: `{"cniVersion":"1.0.0","type":` + tt.plugin + `}`, Annotations: map[string]string{hostlink.Annotation: tt.annotation}}, true
@@ -54,6 +57,39 @@ func TestNodesAddressesAreAvoidedOnlyOnTheirSegment(t *testing.T) {
 		avoid, err := n.on(t.Context(), "ns/lan", ipam.Range{Subnet: subnet})
 		if got := avoid.Intersect(ipam.Set{ipam.Span(subnet)}).String(); got != tt.want || err != nil {
 			t.Errorf("%s: got %q, %v; want %q", name, got, err, tt.want)
+		}
+	}
+}
+
+func TestAddressMovesWithItsNIC(t *testing.T) {
+	subnet := netip.MustParsePrefix("10.0.0.0/24")
+	own := netip.MustParseAddr("10.0.0.2")
+	links := []kernel.Link{
+		{Name: "eth1", MAC: []byte{2, 0, 0, 0, 0, 0xa}, PCI: "0000:00:06.0", Addrs: []netip.Prefix{netip.PrefixFrom(own, 24)}},
+		{Name: "eth2", PCI: "0000:00:07.0"},
+	}
+	for _, tt := range []struct {
+		plugin  string
+		last    netip.Addr
+		avoided bool
+	}{
+		{`"host-device","device":"eth1"`, own, false},
+		{`"host-device","hwaddr":"02:00:00:00:00:0A"`, own, false},
+		{`"host-device","pciBusID":"0000:00:06.0"`, own, false},
+		{`"host-device"`, own, false}, // a device plugin chooses the NIC
+		{`"host-device","device":"eth1"`, own.Next(), true},
+		{`"host-device","device":"eth2"`, own, true},
+		{`"host-device","pciBusID":"0000:00:07.0"`, own, true},
+		{`"macvlan","master":"eth1"`, own, true},
+	} {
+		n := &nodeAddresses{nad: func(string, string) (*informers.NAD, bool) {
+			return &informers.NAD{Config: `{"cniVersion":"1.0.0","type":` + tt.plugin + `}`}, true
+		}}
+		n.links.read = func(context.Context) ([]kernel.Link, error) { return links, nil }
+		n.internalIPs.read = func(context.Context) (ipam.Set, error) { return nil, nil }
+		avoid, err := n.on(t.Context(), "ns/lan", ipam.Range{Subnet: subnet, Usable: ipam.Set{{First: own, Last: tt.last}}})
+		if avoid.Contains(own) != tt.avoided || err != nil {
+			t.Errorf("%s, range up to %s: avoids %q, %v; want the NIC's address avoided: %t", tt.plugin, tt.last, avoid, err, tt.avoided)
 		}
 	}
 }

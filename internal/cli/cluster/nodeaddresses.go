@@ -4,7 +4,6 @@
 package cluster
 
 import (
-	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -77,17 +76,24 @@ func (a *Agent) HasOnLink(ip netip.Addr, network string, nad plan.NAD) (has, kno
 
 // isOn reports whether a network connects the link with its pods on podNode, if that is known.
 func (l nodeLink) isOn(network string, nad plan.NAD, podNode string) (connected, known bool) {
-	parsed, err := netconf.ParseNetwork([]byte(nad.Config), "")
-	if err != nil || len(parsed.Plugins) == 0 || l.report == nil {
+	wire := Wire(l.report, network, nad)
+	if l.report == nil || !wire.Named() {
 		return false, false
 	}
-	plugin := parsed.Plugins[0]
-	conf := plugin.Settings()
-	selected, _ := l.report.HostLink(network, nad.HostLink)
-	link := cmp.Or(selected, conf.Master, plugin.Bridge())
-	if vlan := conf.Tag(); vlan != 0 && link != "" {
-		return l.link == fmt.Sprintf("%s.%d", link, vlan), true
+	if l.report.Stack == nil && wire.VLAN != 0 { // without it, only the usual name shows a VLAN link
+		return l.link == fmt.Sprintf("%s.%d", wire.Link, wire.VLAN), true
 	}
-	reaches := plugin.Traits().LinkKey != facts.BridgeKey || l.node == podNode || l.report.Bridges[link]
-	return link == l.link && reaches, link != ""
+	parsed, _ := netconf.ParseNetwork([]byte(nad.Config), "") // an invalid one has no plugins
+	bridged := slices.ContainsFunc(parsed.Plugins, func(p netconf.Plugin) bool { return p.Bridge() != "" })
+	reaches := !bridged || l.node == podNode || l.report.Bridges[wire.Link]
+	return reaches && wire.Same(l.report.Stack.Of(l.link)), true
+}
+
+// Wire returns the host link and VLAN of a network on the node that made a report, which may be nil.
+func Wire(r *nodereport.Report, network string, nad plan.NAD) facts.Wire {
+	if r == nil {
+		return nad.Wire("", nil)
+	}
+	selected, _ := r.HostLink(network, nad.HostLink)
+	return nad.Wire(selected, r.Stack)
 }

@@ -31,9 +31,6 @@ type Settings struct {
 	} `json:"ipam"`
 }
 
-// Tag returns the VLAN ID that the plugin adds, or 0.
-func (s Settings) Tag() int { return cmp.Or(s.VLAN, s.VLANID) }
-
 // Traits returns what is known about the plugin's type.
 func (p Plugin) Traits() facts.PluginTraits { return facts.Plugin(p.Type) }
 

@@ -149,8 +149,8 @@ func (c *checker) plugin(p netconf.Plugin, network string, persistent bool) {
 		c.warn(rule.QuestionableNetwork, lastKey(mistyped), wrongTypeText, mistyped.Value)
 	}
 	c.Addressing = Addressing{Object: c.Object, IPAM: p.IPAM, Pool: p.IPAM, MAC: c.MAC}
-	if link := cmp.Or(conf.Master, conf.Bridge); link != "" {
-		c.Link = fmt.Sprint(link, " ", conf.Tag())
+	if wire := p.Wire(); wire.Link != "" {
+		c.Link = fmt.Sprint(wire.Link, " ", wire.VLAN)
 	}
 	if p.IPAM == hostLocal {
 		c.Pool += "/" + network

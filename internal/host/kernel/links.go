@@ -33,6 +33,8 @@ type Link struct {
 	PermMAC  net.HardwareAddr // the hardware's own address, if it has one; igbvf overwrites it with one in use
 	Parent   string           // hardware device as bus/name, such as virtio/virtio1; empty for virtual links
 	XDP      uint32           // ID of the attached program; 0 for none, and all bits set for several
+	Lower    int              // index of the link below a macvlan, ipvlan or VLAN link, if it is in the same namespace
+	VLAN     int              // the ID of a VLAN link
 
 	// Only Links, Host.HostLinks and Host.LinkOf fill in these fields.
 	Master string   // the bridge, bond or VRF that it is a port of
@@ -93,11 +95,18 @@ func fillStacking(all []Link, links []netlink.Link) {
 
 func basicLink(l netlink.Link) Link {
 	attrs := l.Attrs()
-	return Link{
+	link := Link{
 		Name: attrs.Name, AltNames: attrs.AltNames, Index: attrs.Index, MAC: attrs.HardwareAddr, MTU: attrs.MTU,
 		Up: attrs.Flags&net.FlagUp != 0, Kind: l.Type(),
 		Running: attrs.RawFlags&(unix.IFF_UP|unix.IFF_LOWER_UP) == unix.IFF_UP|unix.IFF_LOWER_UP,
 	}
+	if attrs.NetNsID < 0 && slices.Contains([]string{"macvlan", "ipvlan", "vlan"}, link.Kind) {
+		link.Lower = attrs.ParentIndex
+	}
+	if vlan, ok := l.(*netlink.Vlan); ok {
+		link.VLAN = vlan.VlanId
+	}
+	return link
 }
 
 // toLink converts a link and its own addresses.

@@ -21,6 +21,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/wake"
 )
 
@@ -69,8 +70,12 @@ type Report struct {
 	// Bridges says for each bridge of the node whether it has an uplink. It is nil if the agent does not
 	// check links.
 	Bridges map[string]bool `json:"bridges,omitzero"`
-	// Addresses has the node's own addresses by link. It may be incomplete, and agents of 0.5.0 and older omit it.
+	// Addresses has the node's own addresses by link. It may be incomplete and a minute old. Agents of 0.5.0 and
+	// older omit it.
 	Addresses map[string][]netip.Addr `json:"addresses,omitempty"`
+	// Stack covers the links of Addresses and those that the node's pods use. It is nil if it would be large, and
+	// for an agent of 0.6.0 or older.
+	Stack facts.Stack `json:"stack,omitzero"`
 	// DownLinks describes the host link that is down, and the remedy, for each network with pods on it.
 	DownLinks map[string]string `json:"downLinks,omitempty"`
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
@@ -30,6 +31,14 @@ func newHost(links map[int]*kernel.HostLink) host {
 		}
 	}
 	return h
+}
+
+func (h host) stack() facts.Stack {
+	links := make([]kernel.Link, 0, len(h.byIndex))
+	for _, l := range h.byIndex {
+		links = append(links, l.Link)
+	}
+	return kernel.StackOf(links)
 }
 
 // isUplink reports whether a link is a port that may lead from its bridge to other nodes.

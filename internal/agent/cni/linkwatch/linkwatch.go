@@ -27,6 +27,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/record"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/proc"
@@ -73,6 +74,7 @@ type Watcher struct {
 	wake   wake.Signal
 	synced chan struct{}
 	state  atomic.Pointer[State]
+	notify []func()
 }
 
 // State is the result of one check. Callers must not modify it.
@@ -80,6 +82,7 @@ type State struct {
 	Bridges map[string]bool   // whether each bridge of the node has an uplink; nil before the first check
 	Down    map[string]string // the fault and remedy of each network whose host link is down
 	Losses  []Loss
+	Stack   facts.Stack
 
 	links    map[LinkID]watchedLink
 	health   map[podInterface]health
@@ -125,6 +128,9 @@ func New(opts Options, log *slog.Logger) *Watcher {
 
 // Wake signals that records or pods have changed. It does not block.
 func (w *Watcher) Wake() { w.wake.Raise() }
+
+// Notify registers f to be called after each new State. f must not block. Call Notify before Run.
+func (w *Watcher) Notify(f func()) { w.notify = append(w.notify, f) }
 
 // Synced is closed after the first check.
 func (w *Watcher) Synced() <-chan struct{} { return w.synced }
@@ -201,6 +207,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 func (w *Watcher) check(ctx context.Context, sandboxes []*recordwatch.Sandbox, h host) {
 	was := w.State()
 	next := &State{Bridges: h.bridges(), Down: map[string]string{}, links: map[LinkID]watchedLink{}, health: map[podInterface]health{}, total: was.total}
+	next.Stack = h.stack()
 	maps.Copy(next.health, was.health) // a fault stays while its link or interface is missing, so that its end is reported
 	netns, pods := proc.OwnNetworkPrefix(), map[string]bool{}
 	for _, s := range sandboxes {
@@ -221,6 +228,9 @@ func (w *Watcher) check(ctx context.Context, sandboxes []*recordwatch.Sandbox, h
 	}
 	maps.DeleteFunc(next.health, func(key podInterface, _ health) bool { return !pods[key.podUID] })
 	w.state.Store(next)
+	for _, f := range w.notify {
+		f()
+	}
 	for _, losses := range [][]Loss{was.Losses, next.Losses} {
 		for _, l := range losses {
 			w.opts.Changed(l.Sandbox.PodUID)

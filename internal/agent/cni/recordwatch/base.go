@@ -8,6 +8,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/cni/results"
+	"github.com/weftnet/weft/internal/facts"
 )
 
 // Base is the host link with which the kernel deletes a secondary interface: its master, or the other
@@ -82,6 +83,23 @@ func baseOf(a *record.Attachment, conf baseConf) Base {
 		return Base{Index: link.Lower, Name: name, Veth: true}
 	}
 	return Base{}
+}
+
+// wiresOf needs the attachments' configurations too. They have the link that a host-link annotation selected.
+func wiresOf(s *record.Sandbox) []facts.Wire {
+	wires := make([]facts.Wire, len(s.Attachments))
+	for i := range s.Attachments {
+		a := &s.Attachments[i]
+		if !facts.IsNAD(a.Network) || len(a.Conf.Plugins) == 0 {
+			continue
+		}
+		w := a.Conf.Wire()
+		if a.Link != nil && a.Conf.Plugins[0].Traits().Stacked && w.Kind != facts.WireInPod && w.VLAN == 0 {
+			w.Master = a.Link.Lower
+		}
+		wires[i] = w
+	}
+	return wires
 }
 
 // hostEnd returns the host interface that an attachment's result lists just before the pod's, or "".

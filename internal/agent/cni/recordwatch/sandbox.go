@@ -35,6 +35,8 @@ type Sandbox struct {
 	Steps []Step
 	// Bases holds the host link of each attachment, once the ADD has finished.
 	Bases []Base
+	// Wires holds the wire of each attachment of a NAD.
+	Wires []facts.Wire
 }
 
 // Step is the latest journal phase of an attachment.
@@ -110,7 +112,7 @@ func newSandbox(st journal.State, boot string) (*Sandbox, error) {
 	s := &Sandbox{
 		Sandbox: decoded, PodNamespace: p.PodNamespace, PodName: p.PodName, PodUID: cmp.Or(p.PodUID, first.PodUID),
 		Begun: first.Time, Changed: first.Time, Dead: decoded.Boot != boot,
-		Steps: make([]Step, len(decoded.Attachments)),
+		Steps: make([]Step, len(decoded.Attachments)), Wires: wiresOf(decoded),
 	}
 	if len(st.Phases) > 0 {
 		s.Changed = st.Phases[len(st.Phases)-1].Time

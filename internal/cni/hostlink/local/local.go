@@ -17,20 +17,30 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// Links returns the links of the caller's namespace without lo and link-local addresses. Veths come
-// last, because most belong to pods and errors list only the first links.
-func Links() ([]hostlink.Link, error) {
+// All returns every link of the caller's namespace.
+func All() ([]kernel.Link, error) {
 	ns, err := kernel.OpenNetns("/proc/thread-self/ns/net")
 	if err != nil {
 		return nil, err
 	}
 	defer ns.Close()
-	all, err := ns.Links()
+	return ns.Links()
+}
+
+// Links returns the Candidates of the caller's namespace.
+func Links() ([]hostlink.Link, error) {
+	all, err := All()
+	return Candidates(all), err
+}
+
+// Candidates returns links without lo and link-local addresses. Veths come last, because most belong to pods
+// and errors list only the first links.
+func Candidates(all []kernel.Link) []hostlink.Link {
 	var links, veths []hostlink.Link
 	for _, l := range all {
 		link := hostlink.Link{
 			Name: l.Name, AltNames: l.AltNames,
-			Addrs: slices.DeleteFunc(l.Addrs, func(p netip.Prefix) bool { return p.Addr().Is6() && p.Addr().IsLinkLocalUnicast() }),
+			Addrs: slices.DeleteFunc(slices.Clone(l.Addrs), func(p netip.Prefix) bool { return p.Addr().Is6() && p.Addr().IsLinkLocalUnicast() }),
 		}
 		if l.Kind == "veth" {
 			veths = append(veths, link)
@@ -38,7 +48,7 @@ func Links() ([]hostlink.Link, error) {
 			links = append(links, link)
 		}
 	}
-	return append(links, veths...), err
+	return append(links, veths...)
 }
 
 // File answers plan.NeedLinks.
