@@ -12,6 +12,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/wake"
 )
@@ -27,10 +28,7 @@ func (a *Agent) handle(ctx context.Context, req protocol.Request) protocol.Respo
 	res := protocol.Response{Error: a.ensureFilters(ctx, &req)}
 	if res.Error == nil {
 		res = planner.Handle(ctx, req,
-			func(*netconf.Conf) (planner.Source, error) { return a.plannerSource(ctx, req) },
-			func(ctx context.Context, r protocol.ReportRequest, _ planner.Open) protocol.Response {
-				return a.reconciler.Report(ctx, r)
-			})
+			func(*netconf.Conf) (planner.Source, error) { return a.plannerSource(ctx, req) }, a.report)
 	}
 	res.Policy = a.needsFilters(res.Plan)
 	a.addServiceRanges(ctx, res.Plan)
@@ -40,10 +38,22 @@ func (a *Agent) handle(ctx context.Context, req protocol.Request) protocol.Respo
 		code = res.Error.Code
 		a.log.Info("request from weft-cni failed", "verb", req.Verb, "request", req.RequestID, "code", code, "error", res.Error.Msg)
 	}
+	if res.Error != nil && req.Plan != nil { // such an ADD has no record, and sends no report
+		a.reconciler.AddFailed(req.Plan.Sandbox.Pod().UID)
+	}
 	took := time.Since(start)
 	a.metrics.Planned(req.Verb, code, took)
 	a.observeRequest(&req, res.Error, took)
 	a.log.Debug("served request from weft-cni", "verb", req.Verb, "request", req.RequestID, "code", code, "duration", took)
+	return res
+}
+
+// report serves the request that ends an ADD.
+func (a *Agent) report(ctx context.Context, r protocol.ReportRequest, _ planner.Open) protocol.Response {
+	res := a.reconciler.Report(ctx, r)
+	if a.policy != nil && r.Error == nil && res.Error == nil {
+		a.policy.Reported(record.Key(r.Sandbox.ContainerID, r.Sandbox.IfName))
+	}
 	return res
 }
 

@@ -35,7 +35,7 @@ func (a *Agent) addPolicy(log *slog.Logger) {
 		return
 	}
 	a.policy = enforce.New(enforce.Options{
-		Cluster: a.cluster, Records: a.observer, Claimed: a.claimedNetworks, Ledger: ledger,
+		Node: a.cfg.NodeName, Cluster: a.cluster, Records: a.observer, Links: a.links, Claimed: a.claimedNetworks, Ledger: ledger,
 		ResultsDir: applier.DefaultResultsDir, MultusDir: a.cfg.CNI.MultusDir(), SandboxedRuntimes: a.cfg.Policy.SandboxedRuntimeClasses,
 	}, log)
 	a.filters = a.policy
@@ -167,10 +167,14 @@ func (a *Agent) claimedIn(s *recordwatch.Sandbox) ([]netdriver.Link, error) {
 	return links, err
 }
 
-func (a *Agent) claimedNetworks(s *recordwatch.Sandbox) (all []enforce.Link, _ error) {
+func (a *Agent) claimedNetworks(s *recordwatch.Sandbox) (all []enforce.ClaimedLink, _ error) {
 	links, err := a.claimedIn(s)
 	for _, l := range links {
-		all = append(all, enforce.Link{Name: l.Name, Network: l.Network})
+		claimed := enforce.ClaimedLink{Link: enforce.Link{Name: l.Name, Network: l.Network}}
+		for _, addr := range l.Addrs {
+			claimed.IPs = append(claimed.IPs, addr.Addr())
+		}
+		all = append(all, claimed)
 	}
 	return all, err
 }

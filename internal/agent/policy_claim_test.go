@@ -5,7 +5,9 @@ package agent_test
 
 import (
 	"context"
+	"encoding/json"
 	"log/slog"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,6 +20,7 @@ import (
 	"github.com/weftnet/weft/internal/agent/config"
 	"github.com/weftnet/weft/internal/dra/kubelet/kubelettest"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+	"github.com/weftnet/weft/internal/kube/kubetest"
 )
 
 type closableHost struct{ *kerneltest.Host }
@@ -87,8 +90,27 @@ func TestClaimedLinkBelongsToItsNetwork(t *testing.T) {
 		t.Errorf("got %v, want a sandbox that started without weft-cni to be refused its device", err)
 	}
 	r.add("p", "")
-	r.onHost("ip link add net9 link lan0 netns " + r.netns + " type macvlan")
+	r.onHost("ip link add net9 link lan0 netns " + r.netns + " type macvlan mode bridge")
 	r.inPod("ip address add 10.9.0.1/24 dev net9; ip link set net9 up")
 	r.want("after ADD", web)
 	r.await("network-status to list the link, which makes the pod a peer", func() bool { return slices.Contains(r.status("p"), "default/fast net9 10.9.0.1") })
+
+	// The claim's address is now that of a local pod, even if its owner removes network-status.
+	r.server.Apply(r.nad("db", json.RawMessage(`{"cniVersion":"1.0.0","type":"macvlan","master":"lan0",`+
+		`"ipam":{"type":"static","addresses":[{"address":"10.9.0.2/24"}]}}`)) + "\n---\n" + r.pod("db", "db"))
+	r.putPolicy("default", "fast, db", fromWeb)
+	r.senders = r.netns
+	r.netns = kerneltest.Netns(t).Path()
+	r.address = "10.9.0.2"
+	r.add("db", "db")
+	r.run("nsenter", "--net="+r.senders, "ip", "address", "add", "10.9.0.3/24", "dev", "net9")
+	r.await("the policy to select db", func() bool { return !r.reaches("10.9.0.3") })
+	r.server.Inject(kubetest.Fault{Verb: "patch", Resource: "pods", Name: "p", Status: http.StatusServiceUnavailable})
+	r.server.Annotate("default", "p", statusKey, "")
+	r.server.Apply(`{kind: Pod, spec: {nodeName: n2}, metadata: {name: web, labels: {app: web},
+  annotations: {` + statusKey + `: '[{"name": "default/fast", "ips": ["10.9.0.1", "10.9.0.3"]}]'}}}`)
+	r.await("the peer's other address to count", func() bool { return r.reaches("10.9.0.3") })
+	if r.reaches("10.9.0.1") {
+		t.Error("a stranger passes, because a remote peer has the address of its claimed device")
+	}
 }

@@ -281,7 +281,7 @@ func TestRemotePeerCountsUnlessALocalPodHasItsAddress(t *testing.T) {
 	r.attach()
 	r.want("with a peer on another node", web)
 	local := func(phase string) {
-		r.server.Apply(fmt.Sprintf(`{kind: Pod, spec: {nodeName: n1}, status: {phase: %s},
+		r.server.Apply(fmt.Sprintf(`{kind: Pod, spec: {nodeName: n1}, status: {phase: %s, podIP: 10.1.0.9},
   metadata: {name: guest, namespace: other, annotations: {%s: '[{"name": "default/lan", "ips": [%q]}]'}}}`, phase, statusKey, web))
 	}
 	local("Running")

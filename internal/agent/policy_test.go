@@ -28,6 +28,7 @@ type policyRig struct {
 	*lossRig
 	sockets map[string]*net.UDPConn // by address and port
 	senders string                  // the network namespace of the other hosts
+	address string                  // of the pod that reaches probes
 }
 
 const (
@@ -40,7 +41,7 @@ const (
 
 func newPolicyRig(t testing.TB) *policyRig {
 	t.Helper()
-	r := &policyRig{lossRig: newLossRig(t, "macvlan", "host-local"), sockets: map[string]*net.UDPConn{}, senders: "/proc/thread-self/ns/net"}
+	r := &policyRig{lossRig: newLossRig(t, "macvlan", "host-local"), sockets: map[string]*net.UDPConn{}, senders: "/proc/thread-self/ns/net", address: "10.9.0.1"}
 	r.config["policy"] = map[string]any{"enabled": true}
 	if err := os.Symlink(filepath.Join(binaries.Plugins(t), "static"), filepath.Join(r.binDir(), "static")); err != nil {
 		t.Fatal(err)
@@ -100,7 +101,7 @@ func (r *policyRig) reaches(from string) bool {
 		}
 	}
 	r.await("a packet to the open port", func() bool {
-		for _, to := range []string{"10.9.0.1:80", "10.9.0.1:7"} {
+		for _, to := range []string{r.address + ":80", r.address + ":7"} {
 			sender.WriteToUDPAddrPort(nonce, netip.MustParseAddrPort(to))
 		}
 		return arrives(last, 200*time.Millisecond)

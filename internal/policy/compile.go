@@ -27,24 +27,18 @@ type World struct {
 	// Pods returns the pods of namespaces that match a selector, and may add others. It is asked only for those
 	// that rules can match. namespaces is sorted.
 	Pods func(namespaces []string, selector labels.Selector) []*Pod
-	// Held, if set, reports whether a pod of a node has an address.
-	Held func(node string, a Address) bool
+	// Holders has the addresses of pods by node. It needs only the nodes whose filters are compiled.
+	Holders map[string]Holders
 
 	resolved map[nodeRule]*resolved
 	size     int // of resolved, in ranges
 }
 
-// Shadowed reports whether a peer's address does not count on a node, because the peer runs elsewhere and a pod of
-// that node has the same address. That happens with IPAM that allocates per node.
-func (w *World) Shadowed(node string, peer *Pod, a Address) bool {
-	return w.Held != nil && peer.Node != node && w.Held(node, a)
-}
-
-// nodeRule is a rule of a policy, as it applies to the pods of one node.
+// nodeRule is a rule of a policy, as it applies to the links of one node and network.
 type nodeRule struct {
 	*policyRule
-	policy *Policy
-	node   string
+	policy        *Policy
+	node, network string
 }
 
 // resolved is the part of a rule that is the same for every pod that it applies to.
@@ -72,21 +66,21 @@ func (w *World) Selecting(pod *Pod, networks []string) (all []*Policy) {
 	return all
 }
 
-// Compile returns the filter for a pod's link, which belongs to the given networks.
+// Compile returns the filter for a pod's link, which belongs to the given networks. The first one made it.
 func (w *World) Compile(pod *Pod, networks ...string) Compiled {
 	c := Compiled{Policies: w.Selecting(pod, networks)}
 	for _, d := range filter.Directions() {
 		c.Sides[d].Isolated = slices.ContainsFunc(c.Policies, func(p *Policy) bool { return p.isolates[d] })
-		c.Sides[d].Allow, c.Excess[d] = w.allowed(pod, c.Policies, d)
+		c.Sides[d].Allow, c.Excess[d] = w.allowed(pod, networks[0], c.Policies, d)
 	}
 	return c
 }
 
-func (w *World) allowed(pod *Pod, policies []*Policy, d filter.Direction) (all []filter.Allow, excess string) {
+func (w *World) allowed(pod *Pod, network string, policies []*Policy, d filter.Direction) (all []filter.Allow, excess string) {
 	ports, ranges := 0, 0
 	for _, p := range policies {
 		for _, r := range p.rules[d] {
-			more := r.allows(pod, d, w.resolve(nodeRule{r, p, pod.Node}, d))
+			more := r.allows(pod, d, w.resolve(nodeRule{r, p, pod.Node, network}, d))
 			for _, a := range more {
 				ports += max(1, len(a.Ports))
 				ranges += len(a.Peers)
@@ -155,10 +149,11 @@ func (w *World) resolveNames(r nodeRule, peers filter.Ranges) (all []filter.Allo
 
 // eachAddress visits the addresses that the selected pods have on the policy's networks, some more than once.
 func (w *World) eachAddress(r nodeRule, selectors []peerSelector, visit func(*Pod, filter.Range)) {
+	holders := w.Holders[r.node]
 	for _, s := range selectors {
 		for _, pod := range w.selected(r.policy, s) {
 			for _, a := range pod.Addresses {
-				if slices.Contains(r.policy.Networks, a.Network) && !w.Shadowed(r.node, pod, a) {
+				if slices.Contains(r.policy.Networks, a.Network) && holders.Instead(r.network, pod, a) == "" {
 					visit(pod, filter.Range{From: a.IP, To: a.IP})
 				}
 			}
@@ -191,4 +186,19 @@ func (w *World) namespacesOf(p *Policy, s peerSelector) (names []string) {
 	}
 	slices.Sort(names)
 	return names
+}
+
+// PeerSelectors says where the pods are that the policy's rules select: own is set for its namespace, and
+// anywhere has the pod selectors that come with a namespaceSelector.
+func (p *Policy) PeerSelectors() (own bool, anywhere []labels.Selector) {
+	for _, r := range slices.Concat(p.rules[:]...) {
+		for _, s := range r.selectors {
+			if s.namespaces == nil {
+				own = true
+			} else {
+				anywhere = append(anywhere, s.pods)
+			}
+		}
+	}
+	return own, anywhere
 }

@@ -17,6 +17,7 @@ import (
 // Pod is what policies read of a pod.
 type Pod struct {
 	Namespace    string
+	Name         string
 	Node         string // empty if unknown
 	RuntimeClass string
 	Labels       map[string]string
@@ -35,7 +36,7 @@ type Address = facts.Address
 
 // PodOf returns a pod without its addresses.
 func PodOf(p *corev1.Pod) *Pod {
-	pod := &Pod{Namespace: unique.Make(p.Namespace).Value(), Node: unique.Make(p.Spec.NodeName).Value(), Labels: p.Labels}
+	pod := &Pod{Namespace: unique.Make(p.Namespace).Value(), Name: p.Name, Node: unique.Make(p.Spec.NodeName).Value(), Labels: p.Labels}
 	if p.Spec.RuntimeClassName != nil {
 		pod.RuntimeClass = *p.Spec.RuntimeClassName
 	}

@@ -173,11 +173,14 @@ func TestWhichPodsArePeers(t *testing.T) {
 func TestRemotePeerCountsUnlessALocalPodHasItsAddress(t *testing.T) {
 	w, db := cluster(parse(t, "lan, san", "ingress: [{from: ["+fromWeb+"]}]"))
 	for _, p := range w.Pods([]string{"x"}, nil) {
-		p.Node = "own"
+		p.Name = "own"
 	}
 	web := netip.MustParseAddr(hosts["web"])
 	held := map[string]policy.Address{"own": {Network: "x/lan", IP: web}, "duplicate": {Network: "x/lan", IP: web}, "other-network": {Network: "x/san", IP: web}}
-	w.Held = func(node string, a policy.Address) bool { return held[node] == a }
+	w.Holders = map[string]policy.Holders{}
+	for node, a := range held {
+		w.Holders[node] = policy.NewHolders([]policy.Holder{{Pod: "x/" + node, Address: a}})
+	}
 	for node, want := range map[string]bool{"own": true, "empty": true, "other-network": true, "duplicate": false} {
 		receiver := *db
 		receiver.Node = node

@@ -67,7 +67,7 @@ func (w *World) Judge(pod *Pod, network string, d filter.Direction, peer netip.A
 				v.Misses = append(v.Misses, Miss{r.name, ExcessText()})
 				continue
 			}
-			with := w.resolve(nodeRule{r, p, pod.Node}, d)
+			with := w.resolve(nodeRule{r, p, pod.Node, network}, d)
 			v.Misses = append(v.Misses, Miss{r.name, r.miss(d, with, peer)})
 			if r.hasPort(pod, d, port) {
 				byBlock = byBlock || len(r.blocks) > 0

@@ -19,7 +19,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/weftnet/weft/internal/kube/informers"
+	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/kube/watch"
 	"github.com/weftnet/weft/internal/policy"
 )
@@ -68,10 +68,10 @@ func onChange[T any](f func(types.NamespacedName)) func(types.NamespacedName, *T
 	}
 }
 
-func newCaches(cluster *informers.Cluster, wakeOne func(namespace string), wakeAll func(), log *slog.Logger) *caches {
-	api := cluster.API()
+func newCaches(o Options, wakeOne func(namespace string), wakeAll func(), log *slog.Logger) *caches {
+	api := o.Cluster.API()
 	c := &caches{peers: newPeerWatches(api, wakeOne, log), parsed: map[string]map[*storedPolicy]*policy.Policy{}}
-	c.local = &localAddresses{cluster: cluster, changed: wakeAll}
+	c.local = &localAddresses{Options: o, changed: wakeAll, reported: map[journal.Key]bool{}}
 	c.policies = watch.New(api, watch.Config[*policyObject, storedPolicy]{
 		What: "MultiNetworkPolicies", Kind: schema.FromAPIVersionAndKind(policy.APIVersion, policy.Kind), Resource: policy.Resource,
 		Object: &policyObject{}, List: &policyList{}, Trim: storePolicy,
@@ -156,8 +156,7 @@ func (c *caches) view(namespace string) *view {
 	if len(v.Policies) > 0 {
 		v.Pods = v.peers
 		v.Namespaces = c.namespaceLabels()
-		held := c.local.refresh()
-		v.Held = func(_ string, a policy.Address) bool { return held[a] }
+		v.Holders = c.local.refresh()
 	}
 	return v
 }

@@ -12,6 +12,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/weftnet/weft/internal/agent/cni/linkwatch"
 	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
@@ -31,7 +32,7 @@ func newIdleEnforcer(t *testing.T, manifests string) (*Enforcer, *kubetest.Serve
 	if err != nil {
 		t.Fatal(err)
 	}
-	e := New(Options{Cluster: cluster, Records: recordwatch.New(t.TempDir(), log), Ledger: LedgerIn(t.TempDir())}, log)
+	e := New(Options{Cluster: cluster, Records: recordwatch.New(t.TempDir(), log), Links: linkwatch.New(linkwatch.Options{}, log), Ledger: LedgerIn(t.TempDir())}, log)
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
 	t.Cleanup(e.queue.ShutDown)

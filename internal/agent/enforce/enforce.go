@@ -25,6 +25,7 @@ import (
 
 	"k8s.io/client-go/util/workqueue"
 
+	"github.com/weftnet/weft/internal/agent/cni/linkwatch"
 	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
 	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/host/journal"
@@ -35,6 +36,8 @@ import (
 
 const (
 	workers = 4
+	// wholeNode is queued in place of a namespace when the addresses of the node's pods may have changed.
+	wholeNode = ""
 	// batchTime collects related changes into one update.
 	batchTime = 20 * time.Millisecond
 	// checkEvery is how soon rules return after a pod has changed its nftables.
@@ -54,10 +57,12 @@ var errWaiting = errors.New("the agent is waiting for data")
 
 // Options are the parts of the agent that the Enforcer uses.
 type Options struct {
+	Node    string
 	Cluster *informers.Cluster // with Config.Policies
 	Records *recordwatch.Observer
+	Links   *linkwatch.Watcher
 	// Claimed returns the claimed links of a sandbox that belong to a network.
-	Claimed func(*recordwatch.Sandbox) ([]Link, error)
+	Claimed func(*recordwatch.Sandbox) ([]ClaimedLink, error)
 	// ResultsDir and MultusDir are the CNI caches of the runtime and of Multus. They describe pods without a record.
 	ResultsDir, MultusDir string
 	// SandboxedRuntimes are patterns for the RuntimeClasses whose pods cannot be filtered.
@@ -90,9 +95,14 @@ func New(o Options, log *slog.Logger) *Enforcer {
 		tables: map[journal.Key]*table{}, unrecorded: map[facts.PodRef]*unrecorded{}, hadRecord: map[string]bool{},
 	}
 	e.queue = workqueue.NewTypedRateLimitingQueue(workqueue.NewTypedItemExponentialFailureRateLimiter[string](5*batchTime, checkEvery))
-	e.caches = newCaches(o.Cluster, e.wake, e.wakeAll, log)
-	o.Cluster.NotifyPods(func(pod informers.Ref) { e.wake(pod.Namespace) })
+	e.caches = newCaches(o, e.wake, e.wakeAll, log)
+	o.Cluster.NotifyPods(func(pod informers.Ref) {
+		e.nodeChanged()
+		e.wake(pod.Namespace)
+	})
+	o.Links.Notify(e.nodeChanged)
 	o.Records.Notify(func(uid string) {
+		e.nodeChanged()
 		for _, s := range o.Records.ByPod(uid) {
 			e.noteRecord(uid)
 			if s.Finished { // an ADD in progress calls Ensure
@@ -104,6 +114,12 @@ func New(o Options, log *slog.Logger) *Enforcer {
 }
 
 func (e *Enforcer) wake(namespace string) { e.queue.AddAfter(namespace, batchTime) }
+
+// nodeChanged has the addresses of the node's pods read again, which can change the peers of any namespace.
+func (e *Enforcer) nodeChanged() {
+	e.caches.local.current.Store(false)
+	e.wake(wholeNode)
+}
 
 func (e *Enforcer) wakeAll() {
 	woken := map[string]bool{}
@@ -133,6 +149,7 @@ func (e *Enforcer) Run(ctx context.Context) error {
 	}
 	for e.wakeAll(); wake.Pause(ctx, checkEvery); e.wakeAll() {
 		e.round.Add(1)
+		e.nodeChanged() // nothing reports that a deleted pod's network namespace is gone
 		e.forgetEnded()
 		e.forgetRecords()
 		e.Ledger.prune()
@@ -167,7 +184,10 @@ func (e *Enforcer) work() {
 
 // updateNamespace updates the filters of a namespace's pods, and reports whether none needs a retry.
 func (e *Enforcer) updateNamespace(namespace string) (done bool) {
-	e.caches.local.refresh() // this namespace's pods can change the peers of the others
+	if namespace == wholeNode {
+		e.caches.local.refresh()
+		return true
+	}
 	pods := slices.DeleteFunc(e.Cluster.Pods(), func(p *informers.Pod) bool { return p.Namespace != namespace || p.HostNetwork })
 	if len(pods) == 0 {
 		e.findUnrecorded(namespace, nil, false)

@@ -6,6 +6,7 @@ package enforce
 import (
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 
 	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
@@ -20,6 +21,12 @@ import (
 
 // Link is a pod's link on a network.
 type Link struct{ Name, Network string }
+
+// ClaimedLink is a Link of the network driver.
+type ClaimedLink struct {
+	Link
+	IPs []netip.Addr
+}
 
 // link is a Link that policies can govern. A claimed device that a NAD attaches has two networks.
 type link struct {

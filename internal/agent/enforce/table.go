@@ -75,11 +75,19 @@ func (e *Enforcer) running(key journal.Key) (sandbox, *informers.Pod, error) {
 	if !exists || s.Dead || s.Undoing {
 		return s, nil, nil
 	}
-	pod, known := e.Cluster.Pod(s.PodNamespace, s.PodName)
-	if !known || !cached.PlanPod(pod).Is(s.PodUID) {
+	pod := e.podOf(s.Sandbox)
+	if pod == nil {
 		return s, nil, errNoPod
 	}
 	return s, pod, nil
+}
+
+// podOf returns the pod of a sandbox, or nil if the cache does not have it.
+func (o *Options) podOf(s *recordwatch.Sandbox) *informers.Pod {
+	if pod, known := o.Cluster.Pod(s.PodNamespace, s.PodName); known && cached.PlanPod(pod).Is(s.PodUID) {
+		return pod
+	}
+	return nil
 }
 
 // update compiles the filter of a sandbox, and writes it if it differs. The error is its first fault, if it has one.

@@ -41,7 +41,7 @@ func FromCluster(ctx context.Context, api *rest.Client, ends [2]End) (*Objects, 
 		if err := o.fetchNamespace(ctx, api, pod.Namespace); err != nil {
 			return nil, err
 		}
-		o.fetchNetworks(ctx, api, pod)
+		o.fetchNetworks(ctx, api, pod.networks...)
 		if pod.Node == "" {
 			continue
 		}
@@ -51,8 +51,8 @@ func FromCluster(ctx context.Context, api *rest.Client, ends [2]End) (*Objects, 
 		}
 	}
 	o.findPoliciesOff(ctx, api, agents)
-	o.fetchHolders(ctx, api)
 	o.expectAddresses()
+	o.fetchHolders(ctx, api)
 	return o, nil
 }
 
@@ -64,6 +64,7 @@ func (o *Objects) readAgent(ctx context.Context, api *rest.Client, name string, 
 		pod.doubt = "on node " + pod.Node + ", " + doubt
 	}
 	if agent != nil && agent.Report != nil {
+		o.reports[pod.Node] = agent.Report
 		problem, _ := agent.Problem()
 		pod.outdated = agent.Report.Policy && problem != ""
 	}
@@ -94,8 +95,8 @@ func (o *Objects) findPoliciesOff(ctx context.Context, api *rest.Client, agents 
 	}
 }
 
-func (o *Objects) fetchNetworks(ctx context.Context, api *rest.Client, pod *Pod) {
-	for _, network := range pod.networks {
+func (o *Objects) fetchNetworks(ctx context.Context, api *rest.Client, networks ...string) {
+	for _, network := range networks {
 		if _, fetched := o.networks[network]; fetched {
 			continue
 		}
@@ -138,9 +139,9 @@ func (o *Objects) fetchPod(ctx context.Context, api *rest.Client, end End) error
 	return nil
 }
 
-func (o *Objects) fetchNamespace(ctx context.Context, api *rest.Client, name string) error {
+func (o *Objects) fetchLabels(ctx context.Context, api *rest.Client, name string) {
 	if _, fetched := o.namespaces[name]; fetched {
-		return nil
+		return
 	}
 	var n corev1.Namespace
 	object, err := api.Get(ctx, rest.Namespaces(), "", name)
@@ -151,6 +152,14 @@ func (o *Objects) fetchNamespace(ctx context.Context, api *rest.Client, name str
 	if err != nil {
 		o.unseen = append(o.unseen, "the labels of namespace "+name+": "+output.FirstError(err))
 	}
+}
+
+// fetchNamespace reads the labels and policies of a namespace.
+func (o *Objects) fetchNamespace(ctx context.Context, api *rest.Client, name string) error {
+	if _, fetched := o.namespaces[name]; fetched {
+		return nil
+	}
+	o.fetchLabels(ctx, api, name)
 	policies, err := rest.List[policy.Object](ctx, api, rest.Query{Resource: rest.Policies(), Namespace: name})
 	for i := range policies {
 		p := policy.Parse(&policies[i])

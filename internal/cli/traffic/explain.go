@@ -50,6 +50,8 @@ type Path struct {
 	Unless []string `json:"unless,omitempty"`
 	// RouteProblems do not change Allowed, which is the verdict of the policies.
 	RouteProblems []RouteProblem `json:"routeProblems,omitempty"`
+
+	although string // names an allowed peer that has the address of an end
 }
 
 // Explanation is the output of explain traffic.
@@ -164,6 +166,9 @@ func (e *Explanation) WriteTable(w io.Writer) error {
 		}
 		if p.Allowed && len(p.RouteProblems) > 0 {
 			verdict = "NO ROUTE, although allowed"
+		}
+		if p.although != "" {
+			verdict += ", although " + p.although
 		}
 		if len(p.Unless) > 0 {
 			verdict += ", unless " + strings.Join(p.Unless, ", or ")

@@ -5,6 +5,7 @@ package traffic
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 
@@ -31,6 +32,7 @@ func (o *Objects) judge(p *Path, port filter.Port) (unseen []string) {
 	for _, ends := range [][2]End{{p.From, p.To}, {p.To, p.From}} {
 		if own := ends[0]; o.Pods[own.Pod] != nil && !o.unfiltered(own) {
 			t.checkEnd(own, ends[1])
+			t.checkSharing(own, ends[1])
 		}
 	}
 	t.checkAddressing(p.From)
@@ -61,13 +63,13 @@ func (o *Objects) unfiltered(end End) bool {
 func (e End) passes() bool { return e.Verdict == nil || e.Verdict.Allowed || e.NotEnforced != "" }
 
 func (o *Objects) evaluate(p *Path, port filter.Port) {
-	w := o.World()
 	verdict := func(own, peer End, d filter.Direction) *policy.Verdict {
 		if o.Pods[own.Pod] == nil {
 			return nil
 		}
+		w, local := o.worldFor(own, peer)
 		v := w.Judge(o.Pods[own.Pod].Pod, own.Network, d, peer.judged, port)
-		if why := o.whyNoPeer(own, peer); why != "" && !v.Allowed {
+		if why := o.whyNoPeer(own, peer, local); why != "" && !v.Allowed {
 			v.Misses = append(v.Misses, policy.Miss{Rule: "selectors", Why: why})
 		}
 		return &v
@@ -83,15 +85,16 @@ func (o *Objects) evaluate(p *Path, port filter.Port) {
 }
 
 // whyNoPeer returns why no selector of one end can match the other, or "".
-func (o *Objects) whyNoPeer(own, peer End) string {
+func (o *Objects) whyNoPeer(own, peer End, local policy.Holders) string {
 	pod := o.Pods[peer.Pod]
-	here := nodeAddress{o.Pods[own.Pod].Node, policy.Address{Network: peer.Network, IP: peer.judged}}
-	switch {
-	case pod == nil:
-	case !slices.ContainsFunc(pod.Addresses, func(a policy.Address) bool { return a.IP == peer.judged }):
+	if pod == nil {
+		return ""
+	}
+	if !slices.ContainsFunc(pod.Addresses, func(a policy.Address) bool { return a.IP == peer.judged }) {
 		return peer.Pod + " gets no address from IPAM, so only an ipBlock can match it"
-	case o.World().Shadowed(here.node, pod.Pod, here.Address):
-		return fmt.Sprintf("%s runs on another node, and %s on node %s has the same address", peer.Pod, o.holders[here], here.node)
+	}
+	if other := local.Instead(own.Network, pod.Pod, peer.address()); other != "" {
+		return fmt.Sprintf("the address of %s does not count, because %s on node %s has the same address", peer.Pod, other, o.Pods[own.Pod].Node)
 	}
 	return ""
 }
@@ -104,6 +107,7 @@ func (t *trial) unless(condition, unseen string) {
 // flips reports whether the verdict is the opposite after a change of the objects or the path. change gets copies.
 func (t *trial) flips(change func(*Objects, *Path)) bool {
 	objects := *t.Objects
+	objects.holders = maps.Clone(t.holders)
 	objects.Pods = map[string]*Pod{}
 	for name, pod := range t.Pods {
 		clone := *pod

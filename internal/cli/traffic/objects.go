@@ -36,11 +36,13 @@ type Objects struct {
 	Policies map[string]*policy.Policy // by namespace/name
 	Pods     map[string]*Pod           // likewise
 
-	namespaces map[string]map[string]string
-	networks   map[string]network // by namespace/name
-	holders    holders
-	unseen     []string
-	malformed  bool // an object of the input was skipped
+	namespaces  map[string]map[string]string
+	networks    map[string]network            // by namespace/name
+	holders     map[string]holder             // likewise; in a cluster, only the pods with the address of an end
+	reports     map[string]*nodereport.Report // of the ends' nodes
+	peersUnread error                         // why holders may lack an allowed peer
+	unseen      []string
+	malformed   bool // an object of the input was skipped
 }
 
 // Pod is a pod or a workload's template.
@@ -63,7 +65,8 @@ type Pod struct {
 func NewObjects() *Objects {
 	return &Objects{
 		Policies: map[string]*policy.Policy{}, Pods: map[string]*Pod{},
-		namespaces: map[string]map[string]string{}, networks: map[string]network{}, holders: holders{},
+		namespaces: map[string]map[string]string{}, networks: map[string]network{},
+		holders: map[string]holder{}, reports: map[string]*nodereport.Report{},
 	}
 }
 
@@ -81,7 +84,6 @@ func (o *Objects) World() *policy.World {
 		w.Namespaces[p.Namespace] = own
 	}
 	w.Pods = func([]string, labels.Selector) []*policy.Pod { return pods }
-	w.Held = func(node string, a policy.Address) bool { return o.holders[nodeAddress{node, a}] != "" }
 	return w
 }
 
@@ -105,7 +107,9 @@ func (o *Objects) addPod(p *corev1.Pod) {
 	slices.Sort(networks)
 	pod.networks = slices.DeleteFunc(slices.Compact(networks), func(n string) bool { return !facts.IsNAD(n) || p.Spec.HostNetwork })
 	o.Pods[p.Namespace+"/"+p.Name] = pod
-	o.holders.add(p)
+	if h := holderOf(p); h.Pod != nil {
+		o.holders[h.String()] = h
+	}
 }
 
 // expectAddresses gives the pods that do not run yet the addresses that they request or that their NADs list.

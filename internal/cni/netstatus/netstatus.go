@@ -57,8 +57,13 @@ func Parse(annotations map[string]string) (entries []Entry, err error) {
 }
 
 // Addresses returns the valid addresses on NADs that a pod's annotations list.
-func Addresses(annotations map[string]string) (all []facts.Address) {
+func Addresses(annotations map[string]string) []facts.Address {
 	entries, _ := Parse(annotations) // a malformed annotation lists nothing
+	return AddressesOf(entries)
+}
+
+// AddressesOf is Addresses for parsed entries.
+func AddressesOf(entries []Entry) (all []facts.Address) {
 	for _, e := range entries {
 		for _, text := range e.IPs {
 			if ip, err := netip.ParseAddr(text); err == nil && ip.Zone() == "" && facts.IsNAD(e.Name) {

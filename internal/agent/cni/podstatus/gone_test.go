@@ -4,6 +4,7 @@
 package podstatus
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
+	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
 // A sandbox with three networks is replaced by one with two. In every order of events the third entry
@@ -283,6 +285,51 @@ func TestReportDuringReconcile(t *testing.T) {
 				if now := r.annotation("a"); !strings.Contains(now, "10.0.0.3") {
 					t.Errorf("status %s", now)
 				}
+			})
+		})
+	}
+}
+
+// The address of a pod that cannot start again may go to another pod.
+func TestFirstFailedADDWithdrawsTheEntries(t *testing.T) {
+	fail := func(r *rig, s *recordwatch.Sandbox) {
+		req := reportOf(s)
+		req.Error = &protocol.Error{Msg: "the master is missing"}
+		r.Report(context.Background(), req)
+	}
+	for name, attempt := range map[string]func(*rig, *recordwatch.Sandbox){
+		"rolled back":         func(r *rig, s *recordwatch.Sandbox) { r.put(s); r.drop(s); fail(r, s) },
+		"the rollback failed": func(r *rig, s *recordwatch.Sandbox) { r.put(undone(s)); fail(r, s) },
+		"without a plan":      func(r *rig, s *recordwatch.Sandbox) { r.AddFailed(s.PodUID) },
+		"killed each time, which does not restart the delay": func(r *rig, s *recordwatch.Sandbox) {
+			for range 3 {
+				r.put(s)
+				r.advance(time.Second)
+				r.drop(s)
+				r.advance(withdrawDelay / 3)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(r *rig) {
+				old := finished(sandbox("c1", "a", "uid-a", "10.0.0.2/24"))
+				r.pod("a")
+				r.put(old)
+				r.advance(time.Minute)
+				fail(r, old) // which means nothing while the pod has a sandbox
+				r.advance(time.Second)
+				r.drop(old)
+				r.advance(time.Second)
+				r.want("a", 1, statusOf(old, "10.0.0.2")...)
+
+				attempt(r, sandbox("c2", "a", "uid-a", "10.0.0.3/24"))
+				r.advance(time.Second)
+				r.want("a", 2)
+
+				started := finished(sandbox("c3", "a", "uid-a", "10.0.0.4/24"))
+				r.put(started)
+				r.advance(time.Hour)
+				r.want("a", 3, statusOf(started, "10.0.0.4")...)
 			})
 		})
 	}

@@ -52,8 +52,8 @@ const (
 	// maxCacheLag is how long the cache may show the value from before a write. After that the cache
 	// is trusted, because another writer may have restored the old value.
 	maxCacheLag = 30 * time.Second
-	// withdrawDelay is how long entries stay after a pod's last sandbox is gone. The kubelet marks a
-	// pod completed only after deleting its sandbox, and a completed pod keeps its status.
+	// withdrawDelay is how long entries stay after a pod's last sandbox is gone, unless an ADD fails. The
+	// kubelet marks a pod completed only after deleting its sandbox, and a completed pod keeps its status.
 	withdrawDelay = 30 * time.Second
 	// immediateRestores is how often the same status is restored without delay. Without a limit, two
 	// disagreeing writers would flood the API server.
@@ -209,7 +209,7 @@ func (r *Reconciler) resync() {
 // reconcile updates one pod's annotation.
 func (r *Reconciler) reconcile(ctx context.Context, uid string) requeue {
 	all := r.records.ByPod(uid)
-	s := recordwatch.Newest(all)
+	s := r.current(uid, all)
 	ref, gone := r.trackEntries(uid, s, all)
 	if s != nil && !r.complete(s) {
 		return requeue{} // the next record change queues the pod again

@@ -40,6 +40,7 @@ func (r *Reconciler) Report(ctx context.Context, req protocol.ReportRequest) pro
 		return protocol.Response{Error: protocol.NewError(cnierr.New(cnierr.Internal, "report", "", "pod name or namespace is missing"))}
 	case req.Error != nil:
 		r.pods.Emit(pod, planner.ErrorEvent(planner.ReasonFailed, req.Error))
+		r.AddFailed(pod.UID)
 		return protocol.Response{Done: true}
 	}
 	for _, e := range report.ConflictEvents(req.Attachments) {

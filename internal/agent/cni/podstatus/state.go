@@ -36,7 +36,8 @@ type state struct {
 	waiters        []*waiter
 	pod            planner.PodRef
 	entries        map[report.Name]string // Weft's entries, with the container ID of the last sandbox that had each
-	noSandboxSince time.Time              // zero while the pod has a sandbox
+	noSandboxSince time.Time              // zero while the pod has a complete sandbox
+	addFailed      bool                   // since the pod last had one
 }
 
 // recordID distinguishes a record from a later one with the same key.
@@ -111,6 +112,34 @@ func (r *Reconciler) complete(s *recordwatch.Sandbox) bool {
 	return r.stateOf(s.PodUID).reported == idOf(s)
 }
 
+// current returns the sandbox that a pod's status should describe, or nil. After a failed ADD that is only a
+// complete one, because the record of a failed rollback can stay for long.
+func (r *Reconciler) current(uid string, all []*recordwatch.Sandbox) *recordwatch.Sandbox {
+	running := slices.ContainsFunc(all, func(s *recordwatch.Sandbox) bool { return !s.Dead && r.complete(s) })
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch st := r.state[uid]; {
+	case st == nil:
+	case running:
+		st.noSandboxSince = time.Time{}
+		st.addFailed = false
+	case st.addFailed:
+		return nil
+	}
+	return recordwatch.Newest(all)
+}
+
+// AddFailed withdraws the entries of a pod without a sandbox at once. The pod has not completed, and its
+// addresses may go to another pod, which would inherit what policies allow this one.
+func (r *Reconciler) AddFailed(uid string) {
+	r.mu.Lock()
+	if st := r.state[uid]; st != nil {
+		st.addFailed = true
+	}
+	r.mu.Unlock()
+	r.Changed(uid)
+}
+
 // addWaiter marks s as reported and returns a waiter for its status.
 func (r *Reconciler) addWaiter(s *recordwatch.Sandbox) *waiter {
 	r.mu.Lock()
@@ -152,9 +181,6 @@ func (r *Reconciler) trackEntries(uid string, newest *recordwatch.Sandbox, all [
 	st := r.stateOf(uid)
 	if st.entries == nil {
 		st.entries = map[report.Name]string{}
-	}
-	if newest != nil {
-		st.noSandboxSince = time.Time{}
 	}
 	for i, s := range all {
 		st.pod = s.Pod()
@@ -236,6 +262,9 @@ func (r *Reconciler) untilWithdrawal(uid string) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	st := r.stateOf(uid)
+	if st.addFailed {
+		return 0
+	}
 	if st.noSandboxSince.IsZero() {
 		st.noSandboxSince = time.Now()
 	}
