@@ -20,7 +20,7 @@ import (
 type suite struct {
 	pkg      string
 	old      bool   // also run on the older kernel
-	binaries bool   // needs weft-cni and the CNI plugins
+	binaries bool   // needs Weft's binaries and the CNI plugins
 	reboot   string // name of a test that continues after a reboot
 }
 
@@ -30,6 +30,7 @@ func suites() []suite {
 		{pkg: "internal/dra/provider/sriov"},
 		{pkg: "internal/dra/provider/dummy"},
 		{pkg: "internal/dra/handover"},
+		{pkg: "test/peers", binaries: true},
 		{pkg: "test/machine", old: true, binaries: true, reboot: "TestReboot"},
 	}
 }
@@ -93,7 +94,7 @@ func (m machine) buildBinaries(ctx context.Context) error {
 	}
 	m.files[binariesPath+"/plugins"] = plugins.Dir
 	for name, packages := range map[string][]string{
-		"weft":     {"./cmd/weft-cni", "./cmd/weft-planner"},
+		"weft":     {"./cmd/weft-cni", "./cmd/weft-planner", "./cmd/weft-agent", "./cmd/weft"},
 		"delegate": {"./test/delegate"},
 	} {
 		dir := filepath.Join(m.work, name)

@@ -1,0 +1,6 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+// Package peers tests which addresses count as the peers of a policy, with two real agents, the reference
+// plugins and packets. The API server and the kubelet are imitated.
+package peers
