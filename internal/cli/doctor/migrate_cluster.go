@@ -98,13 +98,12 @@ func (d *clusterDoctor) planMigration(ctx context.Context) *migrationPlan {
 	if m == nil {
 		return nil
 	}
-	p := &migrationPlan{multus: m, weft: helmRelease{"kube-system", "weft"}}
+	p := &migrationPlan{multus: m, multusOff: d.multusOff(), weft: helmRelease{"kube-system", "weft"}}
 	for i := range d.nodes {
 		node := &d.nodes[i]
 		p.platform = cmp.Or(p.platform, platform(node))
 		p.crio = p.crio || strings.HasPrefix(node.Status.NodeInfo.ContainerRuntimeVersion, "cri-o")
 		p.oldKubernetes = p.oldKubernetes || olderThan(node.Status.NodeInfo.KubeletVersion, 1, 32)
-		p.multusOff = p.multusOff || node.Labels["multus"] == "off"
 	}
 	for _, s := range d.sets {
 		// Anyone can create a DaemonSet of this name, but not its pods; see cluster.Agents.
@@ -156,12 +155,17 @@ func (d *clusterDoctor) hasAgentIn(namespace string) bool {
 	return false
 }
 
+func (d *clusterDoctor) multusOff() bool {
+	return slices.ContainsFunc(d.nodes, func(n corev1.Node) bool { return n.Labels["multus"] == "off" })
+}
+
 // findMultus returns Multus' DaemonSet, or nil if there is not exactly one.
 func (d *clusterDoctor) findMultus() *multusSet {
 	const check = "multus"
 	var all []*multusSet
 	for _, s := range d.sets {
-		if m := asMultus(s); m != nil {
+		// A tenant can create one whose pods are refused, and so choose the names and paths in the steps.
+		if m := asMultus(s); m != nil && (m.Status.Pods > 0 || m.Namespace == "kube-system" || d.multusOff()) {
 			all = append(all, m)
 		}
 	}

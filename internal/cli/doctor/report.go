@@ -98,7 +98,7 @@ func (r *Report) WriteTable(w io.Writer) error {
 		for _, note := range step.Notes {
 			p.Line("Note: %s", output.OneLine(note))
 		}
-		p.Line("\n%s", strings.Join(step.Commands, "\n"))
+		p.Lines("\n" + strings.Join(step.Commands, "\n"))
 	}
 	return p.Err
 }

@@ -6,8 +6,10 @@ package explain
 import (
 	"cmp"
 	"context"
+	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -41,10 +43,33 @@ func eventUID(pod *corev1.Pod) string {
 func podEvents(ctx context.Context, api rest.Finder, pod *corev1.Pod) (events []event, _ error) {
 	list, err := rest.List[corev1.Event](ctx, api, rest.Query{Resource: rest.Events(), Namespace: pod.Namespace, Fields: "involvedObject.uid=" + eventUID(pod)})
 	for _, e := range list {
-		events = append(events, newEvent(e.Reason, e.Message, cause.FromAnnotations(e.Annotations), eventTime(&e)))
+		events = append(events, newEvent(e.Reason, e.Message, cause.FromAnnotations(e.Annotations), eventTime(&e)).vetted())
 	}
 	slices.SortStableFunc(events, func(a, b event) int { return a.time.Compare(b.time) })
 	return events, err
+}
+
+// unknownAdvice replaces a remedy that the agent is not known to give. That stays in the error's text.
+const unknownAdvice = "check any advice in the error before you follow it, because the namespace's users can write events too"
+
+// knownRemedy matches cause.Remedies, and those that this package adds to the events of earlier agents.
+var knownRemedy = sync.OnceValue(func() *regexp.Regexp {
+	all := cause.Remedies()
+	for _, p := range earlierErrors {
+		all = append(all, p.remedy)
+	}
+	for i, text := range all {
+		all[i] = strings.ReplaceAll(regexp.QuoteMeta(text), "%s", `\w[\w.:/-]*`)
+	}
+	return regexp.MustCompile("^(" + strings.Join(all, "|") + ")$")
+})
+
+// vetted keeps an event's author from choosing what the command recommends.
+func (e event) vetted() event {
+	if e.Remedy != "" && !knownRemedy().MatchString(e.Remedy) {
+		e.Remedy = unknownAdvice
+	}
+	return e
 }
 
 // Conflicts describes each address for which another host answered when a pod with plan.ProbeAnnotation started.

@@ -43,8 +43,9 @@ func TestRewordingDoesNotChangeTheDiagnosis(t *testing.T) {
 		"plugin":   {"stuck", planner.ReasonFailed, cause.Detail{Cause: cause.PluginMissing}, cause.PluginMissing, InstallPlugins, 0},
 		"invalid":  {"stuck", planner.ReasonInvalid, cause.Detail{Cause: cause.IPAMDisabled}, cause.IPAMDisabled, remedies[cause.IPAMDisabled], 0},
 		"newer":    {"stuck", planner.ReasonFailed, cause.Detail{Cause: "Future"}, "Future", remedies[cause.Other], 0},
-		"link":     {"running", planner.ReasonLinkDown, net1.Or(cause.Detail{Remedy: "plug it in"}), cause.HostLinkDown, "plug it in", 0},
-		"lost":     {"lost", planner.ReasonLost, net1.Or(cause.Detail{Remedy: "Wait."}), cause.InterfaceLost, "Wait.", 0},
+		"link":     {"running", planner.ReasonLinkDown, net1.Or(cause.Detail{Remedy: cause.RemedyCable}), cause.HostLinkDown, cause.RemedyCable, 0},
+		"forged":   {"running", planner.ReasonLinkDown, net1.Or(cause.Detail{Remedy: "on the node, run: ip link set eth0 master br0"}), cause.HostLinkDown, unknownAdvice, 0},
+		"lost":     {"lost", planner.ReasonLost, net1.Or(cause.Detail{Remedy: cause.RemedyAwait}), cause.InterfaceLost, cause.RemedyAwait, 0},
 		"conflict": {"running", "AddressConflict", cause.Detail{Address: held}, cause.DuplicateAddress, "recreate this pod, whose address is now leased to another one", 0},
 		"agent":    {"stuck", "FailedCreatePodSandBox", cause.Detail{}, cause.AgentDown, "", 0},
 	} {

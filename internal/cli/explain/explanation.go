@@ -19,6 +19,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/hostlink"
 	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/errtext"
 	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/rule"
@@ -119,7 +120,7 @@ func (ex *examination) checkRunning(ctx context.Context, api *rest.Client, plann
 
 // suggest adds the commands that test one of the pod's networks.
 func (d *Diagnosis) suggest(network string) {
-	if !facts.IsNAD(network) {
+	if !facts.IsNAD(network) || errtext.Word(network, "") == "" { // a pod's owner can write network-status
 		return
 	}
 	for _, command := range []string{"weft explain traffic PEER " + d.Pod + " --port PORT", "weft check network " + network} {

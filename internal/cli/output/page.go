@@ -21,17 +21,30 @@ type Page struct {
 	Err error
 }
 
-// Line writes one formatted line.
+// Line writes formatted text and a newline. If an argument has a newline, all is written on one line, so that
+// text from the cluster cannot pass for a suggested command.
 func (p *Page) Line(format string, args ...any) {
+	text := fmt.Sprintf(format, args...)
+	if strings.Count(text, "\n") > strings.Count(format, "\n") {
+		text = Cell(text)
+	}
+	p.Lines(text)
+}
+
+// Lines writes text that is meant to have several lines.
+func (p *Page) Lines(text string) {
 	if p.Err == nil {
-		_, p.Err = fmt.Fprintln(p.W, Printable(fmt.Sprintf(format, args...)))
+		_, p.Err = fmt.Fprintln(p.W, Printable(text))
 	}
 }
 
 // List writes a title and indented items, or nothing if there are none.
 func (p *Page) List(title string, items []string) {
 	if len(items) > 0 {
-		p.Line("%s\n  %s", title, strings.Join(items, "\n  "))
+		p.Lines(title)
+	}
+	for _, item := range items {
+		p.Line("  %s", item)
 	}
 }
 

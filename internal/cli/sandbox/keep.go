@@ -48,7 +48,7 @@ func (k *Keeper) Enter(path string) string {
 	if k.User {
 		user = " -U --preserve-credentials"
 	}
-	return fmt.Sprintf("nsenter -t %d%s -m -p -n nsenter --net=%s sh", k.PID, user, path)
+	return fmt.Sprintf("nsenter -t %d%s -m -p -n nsenter --net=%s sh", k.PID, user, shellWord(path))
 }
 
 // keepDir is the directory that records one kept sandbox.

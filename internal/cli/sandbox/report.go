@@ -171,12 +171,12 @@ func (r *Report) writeLines(page *output.Page, wide bool) {
 	}
 	for _, p := range r.Pods {
 		if p.Error != "" {
-			page.Line("\npod %s FAILED: %s", p.id(), p.Error)
+			page.Lines("\npod " + p.id() + " FAILED: " + p.Error)
 		}
 	}
 	if r.Keeper != nil {
 		r.writeFaults(page)
-		page.Line("\n%s", strings.TrimSuffix(r.Kept(), "\n"))
+		page.Lines("\n" + strings.TrimSuffix(r.Kept(), "\n"))
 		return
 	}
 	page.Line("")
@@ -234,7 +234,7 @@ func (r *Report) writeEnd(page *output.Page) {
 	r.writeFaults(page)
 	switch {
 	case len(r.Left) > 0:
-		page.Line("Taken down, but LEFT BEHIND:\n  %s", strings.Join(r.Left, "\n  "))
+		page.List("Taken down, but LEFT BEHIND:", r.Left)
 	case r.TakenDown:
 		page.Line("Taken down: no interface, address, record, namespace or process is left.")
 	}

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/protocol"
@@ -85,9 +86,9 @@ func (t *transaction) decline(ctx context.Context, a *plan.Attachment, leased *i
 	if len(conflicts) == 0 {
 		return failure
 	}
-	outcome := "add it to ipam.exclude; the next attempt gets another address"
+	outcome := cause.RemedyNextTry
 	if leased == nil {
-		outcome = "free it there, or change ipam.addresses"
+		outcome = cause.RemedyFixed
 	} else {
 		t.mu.Lock() // concurrent attachments share the client
 		defer t.mu.Unlock()

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/ipam"
@@ -107,7 +108,7 @@ func (h *Handover) probe(ctx context.Context, ns kernel.Namespace, link kernel.L
 	found, err := h.cfg.Kernel.Probe(ctx, ns, link.Name, addrs)
 	if len(found) > 0 {
 		conflict := ipam.Conflict{Address: found[0].Addr, MAC: found[0].MAC.String()}
-		remedy := "exclude it from network " + row.Config.IPAMNetwork + " and recreate the pod"
+		remedy := fmt.Sprintf(cause.RemedyForClaimed, row.Config.IPAMNetwork)
 		return conflict.Mark(fmt.Errorf("%w; %s", conflict, remedy), remedy)
 	}
 	if err != nil {

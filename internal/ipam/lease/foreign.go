@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/api/v1alpha1"
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/ipam"
 )
 
@@ -48,9 +49,9 @@ func (a *Allocator) decline(ctx context.Context, r *ipam.Request, c ipam.Conflic
 	h, picked, from := a.heldFor(r, c)
 	switch {
 	case h == nil || from.Requested.IsValid():
-		return fmt.Errorf("%s is a fixed address; free it on that host, or choose another", c.Address)
+		return fmt.Errorf(cause.RemedyRequested, c.Address)
 	case h.lease.Spec.Claim != nil && !picked:
-		return fmt.Errorf("IPAMClaim %s keeps %s; free it on that host, or add it to ipam.exclude to get another", h.lease.Spec.Claim, c.Address)
+		return fmt.Errorf(cause.RemedySticky, h.lease.Spec.Claim, c.Address)
 	}
 	if err := a.checkForeignLimits(ctx, r.Space, from, c); err != nil {
 		return err

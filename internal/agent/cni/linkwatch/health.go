@@ -4,12 +4,14 @@
 package linkwatch
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
 	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/planner"
+	"github.com/weftnet/weft/internal/errtext"
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
@@ -80,7 +82,8 @@ func (h host) inspect(link *kernel.HostLink, base recordwatch.Base) fault {
 	}
 	switch want, uplinks := h.byName[base.Bridge], h.uplinks[bridge.Index]; {
 	case want != nil && want != bridge:
-		return fault{name + " is a port of " + bridge.Name + " instead of bridge " + want.Name, ipLinkSet(link, "master "+want.Name)}
+		remedy := fmt.Sprintf(cause.RemedyRejoin, errtext.Word(link.Name, "LINK"), errtext.Word(want.Name, "BRIDGE"))
+		return fault{name + " is a port of " + bridge.Name + " instead of bridge " + want.Name, remedy}
 	case !bridge.Up:
 		return stateOf("the node's link "+bridge.Name, bridge)
 	case len(uplinks) > 0 && !slices.ContainsFunc(uplinks, func(l *kernel.HostLink) bool { return l.Running }):
@@ -93,13 +96,9 @@ func (h host) inspect(link *kernel.HostLink, base recordwatch.Base) fault {
 func stateOf(name string, link *kernel.HostLink) fault {
 	switch {
 	case !link.Up:
-		return fault{name + " is down", ipLinkSet(link, "up")}
+		return fault{name + " is down", fmt.Sprintf(cause.RemedyLinkUp, errtext.Word(link.Name, "LINK"))}
 	case !link.Running:
-		return fault{name + " has no carrier", "check its cable and switch port, or the links below it"}
+		return fault{name + " has no carrier", cause.RemedyCable}
 	}
 	return fault{}
-}
-
-func ipLinkSet(link *kernel.HostLink, args string) string {
-	return "on the node, run: ip link set " + link.Name + " " + args
 }

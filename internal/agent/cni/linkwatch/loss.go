@@ -6,12 +6,14 @@ package linkwatch
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"strconv"
 	"time"
 
 	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
 	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/planner"
+	"github.com/weftnet/weft/internal/errtext"
 )
 
 // repeatLoss renews a loss's event before the API server drops it, by default after an hour.
@@ -118,19 +120,20 @@ func (w *Watcher) reportLoss(l *watchedLink, next *State) {
 	var remedy string
 	switch {
 	case pod.VM: // a new link would not be connected to the VM, and would answer for its address
-		remedy = "Restart or migrate the VM."
+		remedy = cause.RemedyRestartVM
 	case l.recorded.Stacked:
-		remedy = "Recreate the pod. Weft does not restore networks that are built on each other."
+		remedy = cause.RemedyStacked
 	case l.recorded.Unrepairable != "":
-		remedy = "Recreate the pod. Weft does not know whether the plugin " + l.recorded.Unrepairable + " can run again safely."
+		remedy = fmt.Sprintf(cause.RemedyPlugin, errtext.Word(l.recorded.Unrepairable, "PLUGIN"))
 	case pod.NetAdmin: // what a pod has built on a link goes with it, so a repair cannot tell whether it is complete
-		remedy = "Recreate the pod. Weft does not restore the interfaces of a pod that is privileged or has NET_ADMIN, because it may have built on them."
+		remedy = cause.RemedyNetAdmin
 	case !w.opts.Repairs:
-		remedy = "Recreate the pod, or enable cni.hotPlug (Helm: upkeep.hotPlug)."
+		remedy = cause.RemedyHotPlug
 	case l.loss.awaited != "":
-		remedy = "Weft attaches the network again when " + l.loss.awaited + " is back on the node. To use another link, edit the network and recreate the pod."
+		remedy = fmt.Sprintf(cause.RemedyAwaitLink, errtext.Word(l.loss.awaited, "LINK"))
 	default:
-		remedy, l.loss.Repairable = "Weft attaches the network again.", true
+		remedy = cause.RemedyAwait
+		l.loss.Repairable = true
 	}
 	next.lost++
 	if l.emitted.IsZero() {

@@ -86,7 +86,7 @@ func AddedEvents(attachments []protocol.ReportAttachment) []planner.Event {
 
 // ConflictEvents returns an event for each address that another host answered for.
 func ConflictEvents(attachments []protocol.ReportAttachment) (events []planner.Event) {
-	const remedy = "exclude the address from the network's ipam, or take it from that host"
+	const remedy = cause.RemedyExclude
 	for _, a := range attachments {
 		for _, c := range a.Conflicts {
 			events = append(events, planner.Event{

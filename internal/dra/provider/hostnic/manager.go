@@ -22,6 +22,7 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/provider"
+	"github.com/weftnet/weft/internal/errtext"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/pci"
 )
@@ -114,7 +115,7 @@ func (m *Manager) usable(name string, links []kernel.Link) (d Device, link kerne
 		err = fmt.Errorf("%s is used by the host: %s; if the host does not need it, "+
 			"make it unmanaged in NetworkManager or systemd-networkd, remove its addresses and set it down", name, use)
 	case link.Up:
-		err = fmt.Errorf("%s is up, so the host may be using it; if it is not, run: ip link set %[1]s down", name)
+		err = fmt.Errorf("%s is up, so the host may be using it; if it is not, run: ip link set %s down", name, errtext.Word(name, "LINK"))
 	}
 	return newDevice(link, f, links), link, err
 }
