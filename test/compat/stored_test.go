@@ -6,6 +6,7 @@ package compat_test
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"testing/synctest"
 
 	"github.com/weftnet/weft/api/v1alpha1"
+	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/netcheck"
 	"github.com/weftnet/weft/internal/cni/hostlink"
 	cnirecord "github.com/weftnet/weft/internal/cni/record"
@@ -21,6 +23,7 @@ import (
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/ipam/lease"
+	"github.com/weftnet/weft/internal/kube/kubetest"
 	"github.com/weftnet/weft/internal/kube/nodereport"
 )
 
@@ -30,6 +33,7 @@ const (
 	v030 = "testdata/d1243737/"
 	v040 = "testdata/b322f5ae/"
 	v050 = "testdata/18436ae3/"
+	v060 = "testdata/5d4cddcb/"
 
 	claims = "../../internal/dra/claim/testdata/workloads/v1/"
 )
@@ -56,6 +60,11 @@ func TestStoredDataOpensWhole(t *testing.T) {
 		v050 + "attachments/zone.jsonl":             recordOpens[cnirecord.Body],
 		v050 + "lease-wanted.json":                  opens[lease.Lease],
 		v050 + "node-report.json":                   opens[nodereport.Report],
+		v060 + "attachments/by-node.jsonl":          recordOpens[cnirecord.Body],
+		v060 + "ipamclaim-chosen.json":              opens[lease.Claim],
+		v060 + "ipamclaim-recorded.json":            opens[lease.Claim],
+		v060 + "lease.json":                         opens[lease.Lease],
+		v060 + "node-report.json":                   opens[nodereport.Report],
 		claims + "rdma/devices/uid-c1.jsonl":        recordOpens[drarecord.Claim],
 		claims + "rdma-shared/devices/uid-c1.jsonl": recordOpens[drarecord.Claim],
 	} {
@@ -148,6 +157,34 @@ func TestRangesByNodeKeepTheirAddresses(t *testing.T) {
 	want := []string{"topology.kubernetes.io/zone=a 10.1.0.2-10.1.0.254", "topology.kubernetes.io/zone=b 10.2.0.2-10.2.0.254"}
 	if !slices.Equal(got, want) {
 		t.Errorf("got the pools %q, want %q", got, want)
+	}
+}
+
+// A restore drops the status. The claim then asks for the address in its annotation, whoever wrote that.
+func TestClaimKeepsTheMeaningOfItsAnnotations(t *testing.T) {
+	for file, want := range map[string]string{
+		"ipamclaim-recorded.json": "chosen: false, [10.2.0.2]",
+		"ipamclaim-chosen.json":   "chosen: true, [10.2.0.100]",
+	} {
+		var c lease.Claim
+		must(t, json.Unmarshal([]byte(read(t, v060+file)), &c))
+		c.Status.IPs = nil
+		addrs, err := c.Requested()
+		if got := fmt.Sprintf("chosen: %t, %s", c.Chosen(), addrs); got != want || err != nil {
+			t.Errorf("%s: got %s, %v, want %s", file, got, err, want)
+		}
+	}
+}
+
+func TestListOfNodesAddressesIsRead(t *testing.T) {
+	server := kubetest.New(t)
+	server.Apply(read(t, v060+"node-addresses.json"))
+	api, err := cluster.Config{Path: server.Kubeconfig(nil)}.Client()
+	must(t, err)
+	defer api.Close()
+	got, err := lease.NewAPI(api).NodeAddresses(t.Context(), "kube-system")
+	if want := "172.31.255.11-172.31.255.12"; got.String() != want || err != nil {
+		t.Errorf("got %s, %v, want %s", got, err, want)
 	}
 }
 

@@ -22,7 +22,7 @@ import (
 )
 
 // previousRelease is the commit of the newest release. TestUpgrade and TestChaos start from it.
-const previousRelease = "18436ae36347bcade63161ab1185f94869a5f523"
+const previousRelease = "5d4cddcb0559d6c7f113bf9005d0bd9f4fecf945"
 
 const upgradePools = `
 apiVersion: cilium.io/v2alpha1
