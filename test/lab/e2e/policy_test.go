@@ -125,7 +125,7 @@ func (r *rig) startSamplePods(sample *policySample) (paths []string) {
 
 func (r *rig) serve(pod *corev1.Pod, ports ...uint16) (netns string) {
 	r.t.Helper()
-	netns = fmt.Sprintf("/proc/%d/ns/net", r.pid(pod))
+	netns = r.netnsOf(pod)
 	for _, port := range ports {
 		stop, err := audit.Serve(netns, port)
 		if err != nil {
