@@ -94,17 +94,17 @@ func TestFailedPartKeepsOtherResults(t *testing.T) {
 	}
 }
 
-func TestPageNamesEachVersionAndLeadsWithTheMainRows(t *testing.T) {
+func TestPageNamesEachVersionAndLeadsWithChartMainRowsAndMisses(t *testing.T) {
 	dir := t.TempDir()
 	r := report{Parts: map[string]results{
-		"single": {Version: newestRelease([]byte("# Changelog\n\n## 1.2.0\n\n## 1.1.0\n")), Rows: []row{weftRow("<other>", "", 1)}},
+		"single": {Version: newestRelease([]byte("# Changelog\n\n## 1.2.0\n\n## 1.1.0\n")), Rows: []row{weftRow("<other>", "", 1).limit(0.5)}},
 		"burst":  {Version: newestRelease([]byte("# Changelog\n\n## Unreleased\n\n## 1.2.0\n")), Rows: []row{weftRow("<main>", "", 1).charted()}},
 	}}
 	if err := r.save(dir); err != nil {
 		t.Fatal(err)
 	}
 	page, _ := os.ReadFile(filepath.Join(dir, "performance.md"))
-	want := []string{"Weft 1.2.0 and after 1.2.0,", "<main>", "<other>"}
+	want := []string{"performance.svg", "Weft 1.2.0 and after 1.2.0,", "<main>", "- <other>", "target: ≤ 0.5", "<other>"}
 	if got := regexp.MustCompile(strings.Join(want, "|")).FindAllString(string(page), -1); !slices.Equal(got, want) {
 		t.Errorf("the page has %q, want %q", got, want)
 	}

@@ -61,9 +61,9 @@ func (r *report) save(dir string) error {
 		return nil
 	}
 	var fields struct {
-		Host, Version, Summary, Table, CPU string
-		Load                               float64
-		Incomplete                         []string
+		Host, Version, Summary, Table, Met, CPU string
+		Load                                    float64
+		Incomplete, Missed                      []string
 	}
 	var rows []row
 	var versions []string
@@ -80,8 +80,15 @@ func (r *report) save(dir string) error {
 	}
 	fields.Host = r.Host
 	fields.Version = strings.Join(versions, " and ")
-	fields.Summary = table(slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return !r.Chart }))
-	fields.Table = table(slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return r.Chart }))
+	where := func(keep func(row) bool) []row {
+		return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return !keep(r) })
+	}
+	fields.Summary = markdown(where(func(r row) bool { return r.Chart }), figureFields()...)
+	fields.Table = markdown(where(func(r row) bool { return !r.Chart }), figureFields()...)
+	fields.Met = markdown(where(func(r row) bool { return r.Limit != nil && !r.missed() }), field{"Target", "---", row.target})
+	for _, r := range where(row.missed) {
+		fields.Missed = append(fields.Missed, fmt.Sprintf("%s (target: %s)", r.Name, r.missedTarget()))
+	}
 	fields.CPU = cpuTable(r.Parts["burst"].CPU)
 	var page strings.Builder
 	stored, err := json.MarshalIndent(r, "", "  ")

@@ -61,10 +61,12 @@ const noise = 1.05
 
 // missed reports whether the row loses to thick Multus, or has a target that was not met or not measured.
 func (r row) missed() bool {
+	other, compared := r.Values[thick]
+	return compared && r.Values[weft] > other*noise || r.missesLimit()
+}
+
+func (r row) missesLimit() bool {
 	value, measured := r.Values[weft]
-	if other, ok := r.Values[thick]; ok && value > other*noise {
-		return true
-	}
 	if measured && r.OfRatio {
 		value, measured = r.ratio()
 	}
@@ -116,25 +118,59 @@ func number(value float64) string {
 	return digits
 }
 
-// table renders rows as Markdown.
-func table(rows []row) string {
-	var b strings.Builder
-	b.WriteString("| Measurement |")
+// field is a column of a table, after the row's name.
+type field struct {
+	title, alignment string
+	text             func(row) string
+}
+
+func figureFields() (all []field) {
 	for _, who := range columns() {
-		fmt.Fprintf(&b, " %s |", who)
+		all = append(all, field{string(who), "--:", func(r row) string { return r.valueText(who) }})
 	}
-	fmt.Fprintf(&b, " Ratio | Target | Result |\n|---|%s---|---|\n", strings.Repeat("--:|", len(columns())+1))
+	return append(all, field{"Ratio", "--:", row.ratioText})
+}
+
+func (r row) valueText(who column) string {
+	if value, ok := r.Values[who]; ok {
+		return r.format(value)
+	}
+	return ""
+}
+
+func (r row) ratioText() string {
+	if ratio, ok := r.ratio(); ok {
+		return fmt.Sprintf("%.2f", ratio)
+	}
+	return ""
+}
+
+// table renders rows for the terminal. The page leaves out the last two columns, to fit a screen.
+func table(rows []row) string {
+	return markdown(rows, append(figureFields(), field{"Target", "---", row.target}, field{"Result", "---", row.result})...)
+}
+
+func markdown(rows []row, fields ...field) string {
+	var b strings.Builder
+	line := func(first string, cell func(field) string) {
+		b.WriteString("|" + first + "|")
+		for _, f := range fields {
+			b.WriteString(cell(f) + "|")
+		}
+		b.WriteString("\n")
+	}
+	line(" Measurement ", func(f field) string { return " " + f.title + " " })
+	line("---", func(f field) string { return f.alignment })
 	for _, r := range rows {
-		cells := make([]string, len(columns())+1)
-		for i, who := range columns() {
-			if value, ok := r.Values[who]; ok {
-				cells[i] = r.format(value)
-			}
-		}
-		if ratio, ok := r.ratio(); ok {
-			cells[len(cells)-1] = fmt.Sprintf("%.2f", ratio)
-		}
-		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", r.Name, strings.Join(cells, " | "), r.target(), r.result())
+		line(" "+r.Name+" ", func(f field) string { return " " + f.text(r) + " " })
 	}
 	return b.String()
+}
+
+// missedTarget returns the target that a missed row does not meet.
+func (r row) missedTarget() string {
+	if r.missesLimit() {
+		return r.target()
+	}
+	return r.ratioLimit(noise).target()
 }
