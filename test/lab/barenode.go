@@ -59,6 +59,7 @@ func (cp *ControlPlane) StartBareNode(ctx context.Context, o BareOptions) (*Bare
 	}
 	if err := n.runSteps(ctx,
 		n.makeBox,
+		n.setSysctls,
 		func(ctx context.Context) error { return n.makeBareRoot(ctx, o) },
 		func(ctx context.Context) error {
 			return ip(ctx, n.box, "link add "+dataLink+" up type veth peer name switch", "link set switch up")

@@ -72,7 +72,7 @@ mkdir -p /etc/cni/net.d ` + pluginDir + `
 ln -s ` + nodeLab + `/plugins/* ` + pluginDir + `
 echo %s >` + PrimaryConf + `
 echo %s >` + agentConfig + `
-ip link set lo up`
+ip link set lo up` + nodeSysctls
 
 // StartNode adds a node, creates its Node object and starts its agent with the given agent.yaml. The
 // agent's manifests must be applied; see ApplyAgentManifests.

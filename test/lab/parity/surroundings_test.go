@@ -98,7 +98,7 @@ func surroundings() string {
 		ip netns add $ns; ip netns exec $ns sysctl -qw net.ipv6.conf.default.accept_dad=0 net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.default.rp_filter=0
 		ip -n $ns link set lo up; ip -n $ns address add 203.0.113.1 dev lo; ip -n $ns address add 2001:db8:ff::1 dev lo
 	done
-	sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1 net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.default.rp_filter=0
+	sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1
 
 	for link in lan jumbo nic0 nic1 nic2 uplink flaky doomed spare; do
 		mtu=$([ $link = jumbo ] && echo 9000 || echo 1500)
