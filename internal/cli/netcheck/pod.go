@@ -191,7 +191,8 @@ func podFailure(pod *corev1.Pod) string {
 		}
 	}
 	if w := cluster.Waiting(pod); w != nil && strings.Contains(w.Reason, "Image") {
-		return "cannot pull the probe image: " + cmp.Or(w.Message, w.Reason) + "; select another with --image"
+		return "cannot pull the probe image: " + cmp.Or(w.Message, w.Reason) + "; if the registry needs a login, " +
+			"add a pull secret to the imagePullSecrets of the ServiceAccount " + pod.Namespace + "/default, or select another image with --image"
 	}
 	if facts.Finished(pod.Status.Phase) {
 		return "the probe pod ended early: " + pod.Status.Message
