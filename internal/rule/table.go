@@ -47,6 +47,7 @@ const (
 	PrimarySubnetOverlap       ID = "primary-subnet-overlap"
 	DisabledIPv6               ID = "disabled-ipv6"
 	BridgeWithoutUplink        ID = "bridge-without-uplink"
+	GatewayBridgeWithUplink    ID = "gateway-bridge-with-uplink"
 	UndeclaredCapability       ID = "undeclared-capability"
 	UnprovidedResource         ID = "unprovided-resource"
 	AddressOutsideRange        ID = "address-outside-range"
@@ -234,6 +235,12 @@ func All() []Rule { //nolint:funlen // a table
 			BridgeWithoutUplink, Warning, "A bridge network spans nodes, but on one of them the bridge has no port other than the pods'. Only `doctor` and `explain` check this.",
 			"add the node's link on that network to the bridge, as in: ip link set LINK master BRIDGE; " +
 				"if LINK has an address, move it and its routes to the bridge, or the node is cut off",
+		},
+		{
+			GatewayBridgeWithUplink, Warning, "A bridge network sets `isGateway` or `isDefaultGateway`, and its bridge has an uplink, so the node takes the router's address. " +
+				"Only `doctor`, `explain` and `check network` check this.",
+			"if the node is meant to route, suppress this rule; otherwise remove isGateway and isDefaultGateway, recreate the pods, " +
+				"and delete the router's address from each node, as in: ip address delete ADDRESS/LENGTH dev BRIDGE",
 		},
 		{
 			UndeclaredCapability, Warning, "A pod requests something for which no plugin of the network declares the capability.",

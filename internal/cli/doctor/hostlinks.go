@@ -34,10 +34,12 @@ func (r *Report) checkDownLinks(node string, agent *cluster.Agent) {
 }
 
 // checkUplinks warns about the nodes that a bridge network does not reach, if it has an uplink elsewhere
-// or its NAD shows that it should span nodes.
+// or its NAD shows that it should span nodes. It also warns about an uplink that a bridge should not have.
 func (d *clusterDoctor) checkUplinks() {
+	names := slices.Sorted(maps.Keys(d.agents))
 	for _, nad := range d.nads {
 		network, planned := nad.Meta.Namespace+"/"+nad.Meta.Name, plan.NewNAD(get.ParseNetwork(nad).Config, nad.Meta.Annotations)
+		d.checkGatewayBridge(network, planned, names)
 		bridge := validate.BridgeOf(planned)
 		spans := bridge.Spans && len(d.nodes) > 1
 		var isolated []string
@@ -54,12 +56,27 @@ func (d *clusterDoctor) checkUplinks() {
 			}
 		}
 		if spans && len(isolated) > 0 {
-			r, _ := rule.Lookup(rule.BridgeWithoutUplink)
-			d.addAt(ResultWarn, linksCheck, "NetworkAttachmentDefinition "+network, "",
-				"its bridge is missing or has no uplink on "+output.Some(isolated)+", so pods there reach no other node"+r.ID.Suffix(), r.Remedy)
-			d.Checks[len(d.Checks)-1].Rule = r.ID
+			d.warnAboutBridge(rule.BridgeWithoutUplink, network,
+				"its bridge is missing or has no uplink on "+output.Some(isolated)+", so pods there reach no other node")
 		}
 	}
+}
+
+// checkGatewayBridge warns about the nodes that take the address of a network's router.
+func (d *clusterDoctor) checkGatewayBridge(network string, nad plan.NAD, nodes []string) {
+	g := explain.FindGatewayNodes(network, nad, nodes, d.agents)
+	if len(g.Uplinked) > 0 {
+		d.warnAboutBridge(rule.GatewayBridgeWithUplink, network, g.Finding())
+	}
+	if len(g.Unknown) > 0 {
+		d.skip("whether the bridge of network %s has an uplink on %s, because no agent reports it", network, output.Some(g.Unknown))
+	}
+}
+
+func (d *clusterDoctor) warnAboutBridge(id rule.ID, network, text string) {
+	r, _ := rule.Lookup(id)
+	d.addAt(ResultWarn, linksCheck, "NetworkAttachmentDefinition "+network, "", text+id.Suffix(), r.Remedy)
+	d.Checks[len(d.Checks)-1].Rule = id
 }
 
 // checkHostLinks compares the NADs that choose their link per node with the agents' reports.

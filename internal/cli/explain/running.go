@@ -90,6 +90,7 @@ func (ex *examination) checkLinks(addresses []get.Address) {
 		if f := ex.linkFailure(e.Name, e.Interface); f != nil {
 			ex.fail(f)
 		}
+		ex.checkGatewayBridge(e.Name)
 		remote := slices.ContainsFunc(addresses, func(a get.Address) bool { return a.Network == e.Name && a.Node != "" && a.Node != ex.Node })
 		switch bridge, uplink, known := ex.bridge(e.Name); {
 		case bridge.Name == "" || uplink || !remote && !bridge.Spans:

@@ -162,8 +162,8 @@ func TestEveryRuleIsReportedUnderItsID(t *testing.T) {
 		"empty-device-pool": {fmt.Sprintf(nodeConfig, "pools: [{name: a}]")},
 
 		"missing-plugin": nil, "missing-ipam-plugin": nil, // see TestExplainMissingIPAM
-		"bridge-without-uplink": nil, // see doctor's scripts
-		"unsafe-ipam-edit":      nil, // see the webhook's TestUnsafeEditNamesRunningPods
+		"bridge-without-uplink": nil, "gateway-bridge-with-uplink": nil, // see doctor's scripts
+		"unsafe-ipam-edit": nil, // see the webhook's TestUnsafeEditNamesRunningPods
 	}
 	if len(tests) > len(rule.All()) {
 		t.Errorf("the table has %d rules, want at least %d; a rule must never be removed", len(rule.All()), len(tests))

@@ -27,7 +27,7 @@ func (c *check) blame(ctx context.Context) {
 	for _, m := range isolated {
 		known := false
 		if agent := agents[m.Name]; agent != nil {
-			_, m.uplink, known = agent.Report.Uplink(network, c.hostLink, c.bridge)
+			_, m.uplink, known = agent.Report.Uplink(network, c.nad.HostLink, c.bridge)
 		}
 		switch f := explain.LinkFailure(ctx, c.api, m.seen, network, device); {
 		case f != nil:

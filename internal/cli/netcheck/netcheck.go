@@ -28,6 +28,7 @@ import (
 	"github.com/weftnet/weft/internal/cli/explain"
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/wake"
@@ -55,13 +56,15 @@ type check struct {
 	Options
 	api      *rest.Client
 	id       string
+	nad      plan.NAD
 	pools    *get.PoolList
 	resource string             // the NAD's resourceName
 	bridge   string             // if the network needs one with an uplink
-	hostLink string             // the NAD's annotation
 	gateways []string           // those that the NAD names
 	plugin   facts.PluginTraits // of the NAD's first plugin
 	members  []*member
+
+	gatewayNodes explain.GatewayNodes
 }
 
 // A member is the probe pod on one node.
@@ -85,6 +88,7 @@ func Run(ctx context.Context, api *rest.Client, o Options) (report *Report, err 
 	if err := c.prepare(ctx); err != nil {
 		return nil, err
 	}
+	c.warnAboutGatewayNodes(ctx)
 	defer func() { err = errors.Join(err, c.cleanup(context.WithoutCancel(ctx))) }()
 	c.progress("starting %s in namespace %s", output.Count(len(c.members), "probe pod"), c.Namespace)
 	for _, m := range c.members {
@@ -103,6 +107,7 @@ func Run(ctx context.Context, api *rest.Client, o Options) (report *Report, err 
 	if err := c.await(ctx, "report its results", measured); err != nil {
 		return nil, err
 	}
+	c.discardOwnAnswers(ctx)
 	c.findConflicts(ctx)
 	c.judgePolicies(ctx)
 	c.blame(ctx)

@@ -32,8 +32,8 @@ func (c *check) readNetwork(ctx context.Context) error {
 	}
 	n := get.ParseNetwork(*nad)
 	c.resource, c.pools = n.Resource, get.Pools([]rest.Object{*nad}, nil)
-	planned := plan.NewNAD(n.Config, nad.Meta.Annotations)
-	c.bridge, c.hostLink = validate.BridgeOf(planned).Name, planned.HostLink
+	c.nad = plan.NewNAD(n.Config, nad.Meta.Annotations)
+	c.bridge = validate.BridgeOf(c.nad).Name
 	for _, ip := range validate.Addresses(plan.NADRef{Namespace: n.Namespace, Name: n.Name}, n.Config, validate.Placeholder).Gateways {
 		if ip.IsValid() {
 			c.gateways = append(c.gateways, ip.String())

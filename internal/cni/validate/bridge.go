@@ -24,14 +24,34 @@ type Bridge struct {
 // BridgeOf returns a NAD's bridge. It returns the zero value for other networks, for a bridge that the
 // node routes or cannot create, and for a NAD that suppresses rule.BridgeWithoutUplink.
 func BridgeOf(nad plan.NAD) Bridge {
-	network, err := netconf.ParseNetwork([]byte(nad.Config), "")
-	if err != nil || len(network.Plugins) == 0 || rule.Ignored(nad.IgnoreRules, rule.BridgeWithoutUplink) {
+	p, ok := bridgePlugin(nad, rule.BridgeWithoutUplink)
+	if !ok || isGateway(p) {
 		return Bridge{}
+	}
+	return Bridge{Name: p.Bridge(), Spans: p.Settings().VLAN != 0 || nad.HostLink != "" || facts.IPAM(p.IPAM).ClusterWide}
+}
+
+// GatewayBridgeOf returns the bridge on which a NAD gives the node the gateway's address. It returns "" for
+// other networks, and for a NAD that suppresses rule.GatewayBridgeWithUplink.
+func GatewayBridgeOf(nad plan.NAD) string {
+	p, ok := bridgePlugin(nad, rule.GatewayBridgeWithUplink)
+	if !ok || !isGateway(p) || p.IPAM == "" { // without IPAM, the plugin ignores isGateway
+		return ""
+	}
+	return p.Bridge()
+}
+
+// bridgePlugin returns a NAD's first plugin, if that has a valid bridge and the NAD does not suppress id.
+func bridgePlugin(nad plan.NAD, id rule.ID) (netconf.Plugin, bool) {
+	network, err := netconf.ParseNetwork([]byte(nad.Config), "")
+	if err != nil || len(network.Plugins) == 0 || rule.Ignored(nad.IgnoreRules, id) {
+		return netconf.Plugin{}, false
 	}
 	p := network.Plugins[0]
+	return p, p.Bridge() != "" && len(p.Bridge()) <= maxLinkName
+}
+
+func isGateway(p netconf.Plugin) bool {
 	conf := p.Settings()
-	if p.Bridge() == "" || conf.IsGateway || conf.IsDefaultGateway || len(conf.Bridge) > maxLinkName {
-		return Bridge{}
-	}
-	return Bridge{Name: p.Bridge(), Spans: conf.VLAN != 0 || nad.HostLink != "" || facts.IPAM(p.IPAM).ClusterWide}
+	return conf.IsGateway || conf.IsDefaultGateway
 }

@@ -27,7 +27,7 @@ func TestLANFaults(t *testing.T) {
 	outside := newOutside(t)
 	slots := make(chan struct{}, 4) // the cases mostly wait for timeouts
 	var wg sync.WaitGroup
-	for i, c := range slices.Concat(commonLANFaults, similarLANFaults, healthyLANs) {
+	for i, c := range slices.Concat(commonLANFaults, similarLANFaults, healthyLANs, gatewayBridgeFaults) {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
@@ -42,6 +42,17 @@ func TestLANFaults(t *testing.T) {
 	r.waitForNone("addressleases")
 	r.run("refused-token", (*diagnosisRig).refusedToken)
 }
+
+// gatewayBridgeFaults make a node answer ARP for the router.
+var gatewayBridgeFaults = []lanCase{{
+	name: "gateway-bridge", config: strings.Replace(lanWithRoute, onMaster, `"type":"bridge","bridge":"b$M","isGateway":true`, 1),
+	before: lanChange{nodes: withUplink}, from: fromOutside, sends: "busybox arping -D -w2 -I $M $N.1; " + pingFromFar,
+	asks: []lanQuestion{
+		ask(explainPod, 0, "has an uplink on n1", "remove isGateway", "ip address delete ADDRESS/LENGTH dev BRIDGE"),
+		ask(checkNetwork, 0, "[gateway-bridge-with-uplink] weft: starting", "Warning:", "No gateway was reached").without("$N.1 answers"),
+	},
+	remedy: &lanChange{edit: []string{`,"isGateway":true`, ""}, nodes: "ip address delete $N.1/24 dev b$M"},
+}}
 
 // lanTrial runs one lanCase.
 type lanTrial struct {

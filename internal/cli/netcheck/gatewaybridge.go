@@ -1,0 +1,61 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package netcheck
+
+import (
+	"context"
+	"slices"
+
+	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/cli/explain"
+	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/cni/validate"
+)
+
+// findGatewayNodes reads which members' nodes may take a router's address.
+func (c *check) findGatewayNodes(ctx context.Context) explain.GatewayNodes {
+	if validate.GatewayBridgeOf(c.nad) == "" {
+		return explain.GatewayNodes{}
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	agents, _ := cluster.Agents(ctx, c.api) // the nodes are then unknown
+	var nodes []string
+	for _, m := range c.members {
+		nodes = append(nodes, m.Name)
+	}
+	return explain.FindGatewayNodes(c.Namespace+"/"+c.Network, c.nad, nodes, agents)
+}
+
+// warnAboutGatewayNodes must precede the probe pods, because the address stays on a node after they are gone.
+func (c *check) warnAboutGatewayNodes(ctx context.Context) {
+	g := c.findGatewayNodes(ctx)
+	if len(g.Uplinked) > 0 {
+		c.progress("warning: %s", g.Warning(c.Namespace+"/"+c.Network))
+	}
+	if len(g.Unknown) > 0 {
+		c.progress("cannot tell whether the bridge has an uplink on %s; if it has, isGateway makes the node take the router's address", output.Some(g.Unknown))
+	}
+}
+
+// discardOwnAnswers forgets the gateways for which a member's own node may have answered in place of a router.
+// It reads the nodes again, because agents need some seconds to report the link of a new NAD.
+func (c *check) discardOwnAnswers(ctx context.Context) {
+	c.gatewayNodes = c.findGatewayNodes(ctx)
+	for _, node := range slices.Concat(c.gatewayNodes.Uplinked, c.gatewayNodes.Unknown) {
+		m := c.member(node)
+		m.Gateways = slices.DeleteFunc(m.Gateways, func(g Gateway) bool { return g.Answers })
+	}
+}
+
+// addGatewayNodes reports what discardOwnAnswers found.
+func (c *check) addGatewayNodes(r *Report) {
+	g := c.gatewayNodes
+	if len(g.Uplinked) > 0 {
+		r.Warnings = append(r.Warnings, g.Warning(r.Network))
+	}
+	if nodes := slices.Concat(g.Uplinked, g.Unknown); len(nodes) > 0 {
+		r.Unseen = append(r.Unseen, "whether a router answers on "+output.Some(nodes)+", because the node has the gateway's address itself")
+	}
+}
