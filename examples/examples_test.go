@@ -409,7 +409,7 @@ func TestExamplesAreShown(t *testing.T) {
 	if !slices.Equal(dirs, tested) {
 		t.Errorf("directories %q, tests of %q", dirs, tested)
 	}
-	doc := read(t, "../docs/guides/pod-networks.md")
+	doc := read(t, "../docs/guides/pod-networks.md") + read(t, "../docs/guides/lan.md")
 	for _, m := range regexp.MustCompile("(?s)<!-- examples/([^ ]*) -->\n\n?(.*?)\n\n").FindAllStringSubmatch(doc, -1) {
 		text := read(t, m[1])
 		var piece []string
@@ -417,7 +417,7 @@ func TestExamplesAreShown(t *testing.T) {
 			piece = append(piece, strings.TrimPrefix(line, "    "))
 		}
 		if !strings.Contains(text, strings.Join(piece, "\n")) {
-			t.Errorf("docs/guides/pod-networks.md quotes text that is not in examples/%s:\n%s", m[1], strings.Join(piece, "\n"))
+			t.Errorf("a guide quotes text that is not in examples/%s:\n%s", m[1], strings.Join(piece, "\n"))
 		}
 	}
 	index := read(t, "README.md")

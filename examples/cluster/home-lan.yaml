@@ -1,22 +1,29 @@
-# A web server with an address of its own on the home LAN, at http://192.168.1.200. Use your LAN's
-# subnet and router, and a range that its DHCP server does not hand out. The nodes need a wired NIC,
-# because Wi-Fi carries only one MAC per client. macvlan hides the address from the pod's own node.
+# A web server with an address of its own on the home LAN, at http://192.168.1.200. The nodes need a wired
+# NIC, because Wi-Fi carries only one MAC per client. macvlan hides the address from the pod's own node.
+#
+# Edit these values:
+#   host-link        your LAN's subnet; each node uses the NIC on which it has an address there
+#   range            addresses that no device has, and that the DHCP server does not hand out
+#   gateway          your router
+#   198.51.100.0/24  another subnet with clients; delete this route if you have none
+#   ips              the pod's address, from the range
+#
+# Keep the route to 224.0.0.0/3, which sends multicast and broadcast to the LAN. With probe, a pod does not
+# take an address for which another device answers.
 apiVersion: k8s.cni.cncf.io/v1
 kind: NetworkAttachmentDefinition
 metadata:
   name: lan
   annotations:
-    # Each node uses the NIC on which it has an address in this subnet.
     weftnet.github.io/host-link: 192.168.1.0/24
 spec:
-  # With probe, a pod does not take an address for which another device answers.
-  # With gateway and sbr, it also answers clients in other subnets.
   config: |
     {"cniVersion": "1.0.0", "plugins": [
       {"type": "macvlan", "capabilities": {"ips": true},
        "ipam": {"type": "weft-ipam", "range": "192.168.1.200-192.168.1.219/24",
-                "gateway": "192.168.1.1", "probe": true}},
-      {"type": "sbr", "addSourceHints": true}]}
+                "gateway": "192.168.1.1", "probe": true,
+                "routes": [{"dst": "224.0.0.0/3", "gw": "0.0.0.0"},
+                           {"dst": "198.51.100.0/24"}]}}]}
 ---
 apiVersion: apps/v1
 kind: Deployment
