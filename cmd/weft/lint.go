@@ -29,7 +29,8 @@ its file, line and rule, and counts the objects it skipped. To suppress a warnin
 list the rule in its annotation ` + rule.IgnoreAnnotation + `.
 
 Pass pods together with the networks they request. A workload is checked as one pod named
-KIND.NAME, such as deployment.web. Each file or stream may be up to 1 GiB.
+KIND.NAME, such as deployment.web. Each file or stream may be up to 1 GiB. With -R, files of other
+programs and unrendered templates are counted as skipped.
 
 Exit codes: 0 no errors (warnings are allowed), 1 errors found, 2 invalid usage or unreadable input.`,
 		Example: `  weft lint -f examples/demo

@@ -19,7 +19,7 @@ type Report struct {
 	Faults   []Finding `json:"faults"`
 	Warnings []Finding `json:"warnings"`
 	Checked  Checked   `json:"checked"`
-	// Skipped counts unchecked objects by kind, plus "malformed" and "non-manifest file".
+	// Skipped counts unchecked objects by kind, plus "malformed", "non-manifest file" and "unrendered template".
 	Skipped map[string]int `json:"skipped"`
 }
 
@@ -60,7 +60,7 @@ func (w *World) Lint(ctx context.Context, ignore ...rule.ID) *Report {
 			add(validate.Pod(&pod.Pod, true))
 		} else {
 			out, _, err := w.run(ctx, pod)
-			add(validate.Findings(out.Warnings, err))
+			add(w.allowForRendering(&pod.Pod, validate.Findings(out.Warnings, err)))
 			add(w.checkDefaultRoute(&pod.Pod, out.Plan))
 			add(w.checkBindings(pod, configs))
 		}

@@ -28,16 +28,30 @@ func (r *Report) WriteTable(w io.Writer) error {
 	return p.Err
 }
 
+// skippedCounts lists what was skipped. It adds up the objects if they have many kinds, as in a whole repository.
+func (r *Report) skippedCounts() (counts []string) {
+	const maxListed = 10
+	var kinds, objects int
+	for _, kind := range slices.Sorted(maps.Keys(r.Skipped)) {
+		if len(r.Skipped) <= maxListed || kind == skippedFile || kind == skippedTemplate || kind == skippedMalformed {
+			counts = append(counts, fmt.Sprint(r.Skipped[kind], " ", kind))
+		} else {
+			kinds++
+			objects += r.Skipped[kind]
+		}
+	}
+	if kinds > 0 {
+		counts = append(counts, fmt.Sprintf("%d objects of %d other kinds", objects, kinds))
+	}
+	return counts
+}
+
 // Summary returns the report's counts as one line.
 func (r *Report) Summary() string {
-	var skipped []string
-	for _, kind := range slices.Sorted(maps.Keys(r.Skipped)) {
-		skipped = append(skipped, fmt.Sprint(r.Skipped[kind], " ", kind))
-	}
 	return fmt.Sprintf("%s, %s in %s: checked %s, %s, %s, %s; skipped %s",
 		output.Count(len(r.Faults), "fault"), output.Count(len(r.Warnings), "warning"), output.Count(r.Checked.Files, "file"),
 		output.Count(r.Checked.Pods, "pod"), output.Count(r.Checked.Networks, "network"), output.Count(r.Checked.Configurations, "configuration"),
-		output.Count(r.Checked.DRAObjects, "DRA object"), output.Printable(cmp.Or(strings.Join(skipped, ", "), "nothing")))
+		output.Count(r.Checked.DRAObjects, "DRA object"), output.Printable(cmp.Or(strings.Join(r.skippedCounts(), ", "), "nothing")))
 }
 
 // WriteTable prints each pod's attachments and the decisions behind them, and then the claims.

@@ -43,6 +43,7 @@ type World struct {
 	policies      []networkPolicy
 	ipamClaims    []ipamClaim
 	skipped       map[string]int // see Report.Skipped
+	repository    repository
 
 	serviceSubnets map[plan.NADRef]string // values of service.SubnetsAnnotation
 	selectorSlices map[string]string      // a slice for which service.IsLeftover holds, by its Service's namespace/name
@@ -81,6 +82,7 @@ type subject struct {
 func Load(ctx context.Context, o input.Options, conf string) (*World, error) {
 	w := newWorld()
 	w.Set.Namespace = o.Namespace
+	w.repository.recursive = o.Recursive
 	if err := w.readConf(conf); err != nil {
 		return nil, err
 	}
@@ -89,8 +91,13 @@ func Load(ctx context.Context, o input.Options, conf string) (*World, error) {
 		return nil, err
 	}
 	for _, f := range read.Files {
-		w.add(f)
+		if o.Recursive && f.InDir {
+			w.addFromRepository(f)
+		} else {
+			w.add(f)
+		}
 	}
+	w.found = append(w.found, w.repository.renderingAdvice()...)
 	w.unread = read.Unread
 	w.index()
 	w.configure()
@@ -132,7 +139,7 @@ func newWorld() *World {
 		}
 		w.found = append(w.found, problemFinding(p))
 		if p.Skipped {
-			w.skipped["malformed"]++
+			w.skipped[skippedMalformed]++
 		}
 	}}
 	return w
@@ -156,7 +163,7 @@ func (w *World) add(f input.File) {
 		w.addConf(confFile{file: f.Name, data: f.Data, inDir: f.InDir})
 	default:
 		w.found = append(w.found, newFinding(rule.UncheckedInput.At("document", "", f.SkipReason()), &Source{File: f.Name, Line: 1}))
-		w.skipped["non-manifest file"]++
+		w.skipped[skippedFile]++
 	}
 }
 
@@ -182,6 +189,7 @@ func (w *World) visit(o manifests.Object) {
 		object, w.driverObjects = d.object(), append(w.driverObjects, d)
 	default:
 		w.noteSlice(o)
+		w.repository.noteObject(o)
 		w.found = append(w.found, checkKind(o)...)
 		w.skipped[o.Kind]++
 		return

@@ -52,12 +52,23 @@ func (p *parser) warnAt(pl Place, field, format string, args ...any) {
 
 // parse reads each document separately, so that a malformed one does not affect the others.
 func (p *parser) parse(data []byte) {
-	for len(data) > 0 {
-		size := documentSize(data)
+	for doc := range Documents(data) {
 		p.objects = 0
-		p.document(data[:size])
-		p.offset += bytes.Count(data[:size], []byte("\n"))
-		data = data[size:]
+		p.document(doc)
+		p.offset += bytes.Count(doc, []byte("\n"))
+	}
+}
+
+// Documents splits UTF-8 text before each YAML document separator.
+func Documents(data []byte) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		for rest := data; len(rest) > 0; {
+			size := documentSize(rest)
+			if !yield(rest[:size]) {
+				return
+			}
+			rest = rest[size:]
+		}
 	}
 }
 

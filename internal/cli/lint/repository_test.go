@@ -1,0 +1,134 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lint_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/weftnet/weft/internal/cli/input"
+	"github.com/weftnet/weft/internal/cli/lint"
+)
+
+const (
+	repoNAD = "apiVersion: k8s.cni.cncf.io/v1\nkind: NetworkAttachmentDefinition\nmetadata:\n  name: iot\nspec:\n" +
+		`  config: '{"cniVersion":"1.0.0","type":"macvlan","master":"eth1","mtu":1500,"ipam":{"type":"dhcp"}}'` + "\n"
+	repoPod     = "apiVersion: v1\nkind: Pod\nmetadata:\n  name: web\n  annotations:\n    k8s.v1.cni.cncf.io/networks: iot\n"
+	repoValues  = "podAnnotations:\n  k8s.v1.cni.cncf.io/networks: iot\n"
+	repoRelease = "apiVersion: helm.toolkit.fluxcd.io/v2\nkind: HelmRelease\nspec:\n  values:\n    podAnnotations: {k8s.v1.cni.cncf.io/networks: iot}\n"
+)
+
+// tree holds the contents of files by path.
+type tree map[string]string
+
+// lint runs lint -R on a path of the tree.
+func (files tree) lint(t *testing.T, path string) *lint.Report {
+	t.Helper()
+	t.Chdir(t.TempDir())
+	for name, text := range files {
+		os.MkdirAll(filepath.Dir(name), 0o700)
+		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	w, err := lint.Load(t.Context(), input.Options{Paths: []string{path}, Recursive: true}, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return w.Lint(t.Context())
+}
+
+func replaced(text string, pairs ...string) string {
+	return strings.NewReplacer(pairs...).Replace(text)
+}
+
+func TestOtherProgramsFilesAreSkippedUnlessNamed(t *testing.T) {
+	for name, text := range (tree{
+		"values.yaml":    "extra:\n  apiVersion: v1\n  kind: Secret\nipam: {mode: kubernetes}\n",
+		"Chart.yaml":     "apiVersion: v2\nname: web\n",
+		"patch.yaml":     "- {op: remove, path: /spec}\n",
+		"config.yaml":    "key: {{ .Value }}: [\n",
+		"nginx.conf":     "server { listen 80; }\n",
+		"dashboard.json": `{"panels": [{"type": "graph"}]}`,
+		"eslint.json":    `{"plugins": ["import"]}`,
+	}) {
+		if r := (tree{name: text}).lint(t, "."); len(r.Faults)+len(r.Warnings) > 0 || r.Skipped["non-manifest file"] != 1 {
+			t.Errorf("%s: want it skipped, got %+v", name, r)
+		}
+		if r := (tree{name: text}).lint(t, name); len(r.Faults) == 0 {
+			t.Errorf("%s: want a fault for the named file", name)
+		}
+	}
+}
+
+func TestSummaryAddsUpManyKinds(t *testing.T) {
+	files := tree{"values.yaml": "replicas: 2"}
+	for i := range 24 {
+		files["all.yaml"] += fmt.Sprintf("---\napiVersion: example.com/v1\nkind: Widget%d\n", i/2)
+	}
+	const want = "skipped 1 non-manifest file, 24 objects of 12 other kinds"
+	if got := files.lint(t, ".").Summary(); !strings.HasSuffix(got, want) {
+		t.Errorf("got %q, want %q at the end", got, want)
+	}
+}
+
+func TestBrokenFilesFailInARepository(t *testing.T) {
+	for name, text := range (tree{
+		"comma.yaml":            replaced(repoNAD, `"eth1",`, `"eth1"`),
+		"variable.yaml":         replaced(repoNAD, `"eth1",`, `"${NIC}"`),
+		"braces.yaml":           replaced(repoNAD, `'{`, `'{{`),
+		"tab.yaml":              "# from {{ .Chart }}\n" + replaced(repoNAD, "  name", "\tname", "eth1", "${NIC}"),
+		"no-kind.yaml":          replaced(repoNAD, "kind:", "#", "apiVersion:", "#"),
+		"only-kind.yaml":        "kind: NetworkAttachmentDefinition\nname: iot\n",
+		"script.yaml":           repoPod + "spec: {containers: [{args: ['${HOME} {{ .Name }}']}]}\n",
+		"plain.conf":            `{"name":"vm","type":"other" "bridge":"br1"}`,
+		"commented.conf":        "# LAN\n" + `{"name":"vm","type":"bridge"}`,
+		"plain.json":            `{"name":"vm","type":"bridge",}`,
+		"empty.conflist":        "",
+		"net.d/10-primary.conf": "",
+	}) {
+		if r := (tree{name: text}).lint(t, "."); len(r.Faults) == 0 {
+			t.Errorf("%s: want a fault, got %s", name, r.Summary())
+		}
+	}
+}
+
+func TestUnrenderedNetworksGetOneWarning(t *testing.T) {
+	helmNAD := replaced(repoNAD, "iot", "{{ .Release.Name }}")
+	fluxNAD := replaced(repoNAD, "1500", "${MTU:=1500}")
+	movedPod := replaced(repoPod, "iot", "network/iot")
+	for name, c := range map[string]struct {
+		files     tree
+		templates int
+		want      string
+	}{
+		"a HelmRelease":           {tree{"a.yaml": repoRelease}, 0, "a.yaml:5 unchecked-input"},
+		"values and releases":     {tree{"a.yaml": repoValues, "b.yaml": repoRelease, "c.yaml": repoRelease}, 0, "a.yaml:2 unchecked-input"},
+		"a comment":               {tree{"a.yaml": replaced(repoValues, "  ", "  # ")}, 0, ""},
+		"a template without any":  {tree{"a.yaml": "{{- if .Values.on }}\napiVersion: v1\nkind: Secret\n{{- end }}\n"}, 1, ""},
+		"a fragment for envsubst": {tree{"a.yaml": "apiVersion: v1\nspec: {nodeName: ${NODE}}\n"}, 1, ""},
+		"a templated annotation":  {tree{"a.yaml": replaced(repoPod, "iot", "${NETWORK}")}, 1, "a.yaml:6 unchecked-input"},
+		"a chart's NAD":           {tree{"a.yaml": helmNAD, "b.yaml": repoPod}, 1, "a.yaml:2 unchecked-input, b.yaml:6 unchecked-input"},
+		"a NAD with a variable":   {tree{"a.yaml": fluxNAD, "b.yaml": repoPod}, 1, "a.yaml:2 unchecked-input, b.yaml:6 unchecked-input"},
+		"a typo beside it":        {tree{"a.yaml": fluxNAD + "---\n" + replaced(repoPod, "iot", "ito")}, 1, "a.yaml:13 missing-network, a.yaml:2 unchecked-input"},
+		"another namespace":       {tree{"a.yaml": repoNAD, "b.yaml": movedPod}, 0, "b.yaml:6 missing-network"},
+		"kustomizations": {
+			tree{"a/kustomization.yaml": "namespace: network", "a/a.yaml": repoNAD, "b/kustomization.yaml": "", "b/b.yaml": movedPod},
+			0, "a/kustomization.yaml:1 unchecked-input, b/b.yaml:6 unchecked-input",
+		},
+	} {
+		r := c.files.lint(t, ".")
+		var got []string
+		for _, f := range slices.Concat(r.Faults, r.Warnings) {
+			got = append(got, fmt.Sprintf("%s %s", f.Source, f.Rule))
+		}
+		if strings.Join(got, ", ") != c.want || r.Skipped["unrendered template"] != c.templates {
+			t.Errorf("%s: want %q and %d templates, got %+v", name, c.want, c.templates, r)
+		}
+	}
+}
