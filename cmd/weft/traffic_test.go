@@ -57,11 +57,16 @@ func TestTrafficChecksRoutes(t *testing.T) {
 		"sbr without a gateway": {ends: fromFar, ipam: plain, more: sbr, want: "its replies leave"},
 		"sbr with host-local":   {ends: fromFar, ipam: `"type":"host-local","subnet":"192.0.2.0/24"`, more: sbr},
 		"sbr outbound":          {ends: "a b", ipam: gateway, more: sbr, want: "bind the client"},
-		"sbr with hints":        {ends: "a b", ipam: gateway, more: `,{"type":"sbr","addSourceHints":true}`},
+		"sbr with hints":        {ends: "a b", ipam: gateway, more: `,{"type":"sbr","addSourceHints":true}`, want: "Not checked: the routes of default/a"},
 		"a requested subnet":    {ends: "192.0.2.1 b", ipam: `"type":"static"`, request: `,"ips":["192.0.2.9/24"]`},
 		"a single address":      {ends: "192.0.2.1 b", ipam: `"type":"static"`, request: `,"ips":["192.0.2.9/32"]`, want: "192.0.2.9/32 has no subnet"},
-		"DHCP":                  {ends: fromFar, ipam: `"type":"dhcp"`, want: "Not checked: the routes of default/b"},
-		"an unknown plugin":     {ends: fromFar, ipam: plain, more: `,{"type":"other"}`, want: "Not checked: the routes of default/b"},
+		"a route for some nodes": {
+			ends: fromFar, ipam: gateway + `,"routes":[{"nodes":{"zone":"a"},"use":{"dst":"198.51.100.0/24"}}]`, want: "Not checked: the routes of default/b",
+		},
+		"a route on the link": {ends: fromFar, ipam: plain + `,"routes":[{"dst":"198.51.100.0/24","gw":"0.0.0.0"}]`, want: "Not checked: the routes of default/b"},
+		"whereabouts":         {ends: fromFar, ipam: `"type":"whereabouts","range":"192.0.2.0/24","routes":[{"dst":"0.0.0.0/0"}]`, want: "has no gateway"},
+		"DHCP":                {ends: fromFar, ipam: `"type":"dhcp"`, want: "Not checked: the routes of default/b"},
+		"an unknown plugin":   {ends: fromFar, ipam: plain, more: `,{"type":"other"}`, want: "Not checked: the routes of default/b"},
 	} {
 		out := explainTraffic(t, c.ends, c.ipam, c.more, c.request, "")
 		unknown := strings.HasPrefix(c.want, "Not checked")

@@ -5,7 +5,6 @@ package traffic
 
 import (
 	"fmt"
-	"net/netip"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -26,18 +25,15 @@ type RouteProblem struct {
 func (o *Objects) checkRoutes(p *Path) (untested []string) {
 	ends := [2]End{p.From, p.To}
 	for i, own := range ends {
-		pod := o.Pods[own.Pod]
-		if pod == nil {
+		if o.Pods[own.Pod] == nil {
 			continue
 		}
-		l := link{End: own, pod: pod, network: o.networks[own.Network], opens: i == 0}
-		peer := ends[1-i]
-		if problem := l.hidden(peer); problem != nil {
+		problem, doubt := o.linkAt(own, i == 0).check(ends[1-i])
+		if problem != nil {
 			p.RouteProblems = append(p.RouteProblems, *problem)
-		} else if why := l.whyUnknown(peer); why != "" {
-			untested = append(untested, "the routes of "+own.Pod+" on "+own.Network+", because "+why)
-		} else if problem := l.unrouted(peer); problem != nil {
-			p.RouteProblems = append(p.RouteProblems, *problem)
+		}
+		if doubt != "" {
+			untested = append(untested, "the routes of "+own.Pod+" on "+own.Network+", because "+doubt)
 		}
 	}
 	if p.From.Network != "" && p.To.Network != "" && p.From.Network != p.To.Network {
@@ -51,49 +47,60 @@ type link struct {
 	End
 	pod     *Pod
 	network network
-	opens   bool // it opens the connection
+	opens   bool   // it opens the connection
+	others  []link // on the pod's other networks whose routes are known
 }
 
-func contains(prefixes []netip.Prefix, ip netip.Addr) bool {
-	return slices.ContainsFunc(prefixes, func(p netip.Prefix) bool { return p.Contains(ip) })
-}
-
-func hasFamily(ips []netip.Addr, like netip.Addr) bool {
-	return slices.ContainsFunc(ips, func(ip netip.Addr) bool { return ip.BitLen() == like.BitLen() })
-}
-
-// subnets returns those of the link's addresses.
-func (l link) subnets() (all []netip.Prefix) {
-	if l.network.routes == nil {
-		return nil
-	}
-	if l.network.addressing == addressingAllocated && contains(l.network.routes.Subnets, l.judged) {
-		return slices.DeleteFunc(slices.Clone(l.network.routes.Subnets), func(p netip.Prefix) bool {
-			return !p.Contains(l.judged) && !slices.ContainsFunc(l.pod.Addresses, func(a facts.Address) bool { return p.Contains(a.IP) })
-		})
-	}
-	for _, r := range l.pod.requests {
-		for _, text := range r.IPs {
-			if prefix, err := netip.ParsePrefix(text); err == nil && nameOf(r.Network) == l.Network {
-				all = append(all, prefix)
-			}
+func (o *Objects) linkAt(end End, opens bool) link {
+	l := link{End: end, pod: o.Pods[end.Pod], network: o.networks[end.Network], opens: opens}
+	for _, name := range l.pod.networks {
+		if other := o.networks[name]; name != end.Network && other.routes != nil {
+			l.others = append(l.others, link{End: End{Network: name, judged: end.judged}, pod: l.pod, network: other})
 		}
 	}
-	if contains(all, l.judged) {
-		return all
-	}
-	return l.network.routes.Subnets
+	return l
 }
 
-// whyUnknown returns why the objects do not show whether the link has a route to a peer, or "".
-func (l link) whyUnknown(peer End) string {
+// check returns why the link's packets do not reach a peer, or why the objects do not show whether they do.
+func (l link) check(peer End) (problem *RouteProblem, doubt string) {
+	if problem := l.hidden(peer); problem != nil {
+		return problem, ""
+	}
+	subnets := l.subnets()
+	if doubt := l.whyUnknown(subnets, peer); doubt != "" {
+		return nil, doubt
+	}
+	switch r := l.lookup(subnets, peer.judged); {
+	case r.doubt != "" && r.doubt != doubtDefault: // a default route without a gateway fails whether it wins or not
+		return nil, r.doubt
+	case !r.exists():
+		return l.unrouted(subnets, peer), ""
+	case isGroup(peer.judged):
+		return l.groupViaGateway(r, peer), r.doubt
+	case r.hasGateway() || inSubnets(subnets, peer.judged) || l.network.routes.NeedsNoGateway:
+		return nil, r.doubt
+	case r.gateway.IsUnspecified() || peer.Pod != "" || subnets[0].IsSingleIP(): // probably meant to have no gateway
+		return nil, fmt.Sprintf("the route to %s works only if the peer is on the same link", r.dst)
+	default:
+		return l.withoutGateway(r), ""
+	}
+}
+
+// whyUnknown returns why the link's route to a peer cannot be looked up, or "".
+func (l link) whyUnknown(subnets []subnet, peer End) string {
 	switch {
 	case facts.IsLauncher(l.pod.Labels):
 		return "its guest sets them"
-	case !contains(l.subnets(), l.judged):
+	case len(subnets) == 0:
 		return "the NAD is not readable or does not determine them"
+	case l.escapesSBR():
+		return "sbr may leave the NAD's IPv6 default route in the main table"
 	case !peer.Address.IsValid() && !peer.inRange:
 		return "the address of " + peer.Pod + " is unknown"
+	case peer.judged.Is6() && !peer.judged.IsGlobalUnicast():
+		return "the program selects the interface for " + peer.judged.String()
+	case peer.judged.IsLoopback(), peer.judged.IsUnspecified(), isGroup(peer.judged) && !l.opens:
+		return peer.judged.String() + " is not the address of another host"
 	}
 	return ""
 }
@@ -103,7 +110,7 @@ func (l link) hidden(peer End) *RouteProblem {
 	plugin := validate.HidingPlugin(l.network.nad.Config)
 	isNode, known := l.pod.agent.HasOnLink(peer.Address, l.Network, l.network.nad)
 	if !known {
-		isNode = contains(l.subnets(), peer.Address) && slices.Contains(l.pod.object.Status.HostIPs, corev1.HostIP{IP: peer.Address.String()})
+		isNode = inSubnets(l.possibleSubnets(), peer.Address) && slices.Contains(l.pod.object.Status.HostIPs, corev1.HostIP{IP: peer.Address.String()})
 	}
 	if plugin == "" || peer.Pod != "" || !isNode {
 		return nil
@@ -115,51 +122,61 @@ func (l link) hidden(peer End) *RouteProblem {
 	}
 }
 
-// hasDefaultRoute reports whether the pod requests default-route on the link.
-func (l link) hasDefaultRoute() bool {
-	for _, r := range l.pod.requests {
-		if nameOf(r.Network) == l.Network && hasFamily(r.DefaultRoute, l.judged) {
-			return true
-		}
-	}
-	return false
-}
-
-// reaches reports whether the link has a route to an address for packets from its own address, and for those of
-// a socket that is not bound to it.
-func (l link) reaches(ip netip.Addr) (bound, unbound bool) {
-	routes := l.network.routes
-	onLink := contains(l.subnets(), ip)
-	routed := onLink || contains(routes.Destinations, ip)
-	switch {
-	case l.hasDefaultRoute() || !ip.IsGlobalUnicast():
-		return true, true
-	case routes.BySource:
-		return routed || hasFamily(routes.Gateways, ip), onLink && routes.KeepsSubnets
-	}
-	return routed, routed
-}
-
 // unrouted reports a peer to which the link has no route.
-func (l link) unrouted(peer End) *RouteProblem {
-	bound, unbound := l.reaches(peer.judged)
-	if unbound || bound && !l.opens {
-		return nil
-	}
+func (l link) unrouted(subnets []subnet, peer End) *RouteProblem {
 	packets := "replies"
-	remedy := `set "gateway" in the network's ipam, and chain the sbr plugin or add the peer's subnet to "routes"; then recreate the pod`
 	if l.opens {
 		packets = "connections"
-		remedy = `set "gateway" in the network's ipam, and add the peer's subnet to "routes"; then recreate the pod`
 	}
 	message := fmt.Sprintf("%s has no route to %s on this network, so its %s leave by another interface, usually eth0", l.Pod, peer, packets)
-	switch single := netip.PrefixFrom(l.judged, l.judged.BitLen()); {
-	case bound:
-		remedy = "sbr routes only packets from the interface's address; bind the client to that address"
-	case slices.Contains(l.subnets(), single):
-		remedy = fmt.Sprintf("%s has no subnet; give the address the prefix length of the network, and recreate the pod", single)
-	case l.judged.Is6():
+	if l.judged.Is6() {
 		message += ", unless a router advertises a route"
 	}
-	return &RouteProblem{Pod: l.Pod, Message: message, Remedy: remedy}
+	return &RouteProblem{Pod: l.Pod, Message: message, Remedy: l.routeRemedy(subnets, peer)}
+}
+
+func (l link) routeRemedy(subnets []subnet, peer End) string {
+	const bind = "sbr routes only packets from the interface's address; bind the client to that address"
+	mustBind := l.opens && l.network.routes.SBR != nil
+	own := subnets[0].Prefix
+	remedy := fmt.Sprintf(`if %s is not the LAN's subnet, correct the network's subnet or prefix length; `+
+		`for a peer behind a router, add {"dst": "SUBNET", "gw": "ROUTER"} to ipam.routes; then recreate the pod`, own)
+	switch {
+	case isGroup(peer.judged) && mustBind:
+		return "select the interface in the program, or remove sbr and " + addGroupRoute
+	case isGroup(peer.judged):
+		return "select the interface in the program, or " + addGroupRoute
+	case mustBind && (own.Contains(peer.judged) || l.bySource(subnets, peer.judged).hasGateway()):
+		return bind
+	case own.IsSingleIP():
+		remedy = fmt.Sprintf("%s has no subnet; give the address the prefix length of the network, and recreate the pod", own)
+	}
+	if mustBind {
+		remedy += ". Also, " + bind
+	}
+	return remedy
+}
+
+// The prefix includes the broadcast address.
+const addGroupRoute = `add {"dst": "224.0.0.0/3", "gw": "0.0.0.0"} to ipam.routes; then recreate the pod`
+
+// groupViaGateway reports a route that sends multicast to a router's MAC address. The kernel ignores the gateway
+// only for a route that is wider than 224.0.0.0/4.
+func (l link) groupViaGateway(r route, peer End) *RouteProblem {
+	if !r.hasGateway() || r.dst.Bits() < 4 || !peer.judged.IsMulticast() {
+		return nil
+	}
+	return &RouteProblem{
+		Pod:     l.Pod,
+		Message: fmt.Sprintf("the route of %s to %s sends multicast only to the gateway %s", l.Pod, r.dst, r.gateway),
+		Remedy:  `set "gw": "0.0.0.0" in that element of ipam.routes; then recreate the pod`,
+	}
+}
+
+func (l link) withoutGateway(r route) *RouteProblem {
+	return &RouteProblem{
+		Pod:     l.Pod,
+		Message: fmt.Sprintf("the route of %s to %s has no gateway, so it reaches only hosts on the same link", l.Pod, r.dst),
+		Remedy:  `if the peer is behind a router, set "gw": "ROUTER" in that element of ipam.routes; then recreate the pod`,
+	}
 }

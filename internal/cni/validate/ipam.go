@@ -33,6 +33,7 @@ type ipamConf struct {
 type ipamRoute struct {
 	Dst, GW         string
 	Priority, Table int
+	Scope           int
 	Use             *ipamRoute // of a weft-ipam route for some nodes
 }
 

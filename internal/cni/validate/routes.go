@@ -30,6 +30,8 @@ type subnet struct {
 	field string
 }
 
+const mainTable = 254
+
 // route holds what the kernel compares when it chooses between routes.
 type route struct {
 	dst             netip.Prefix
@@ -46,7 +48,6 @@ func (c *checker) addSubnet(field string, prefix netip.Prefix) {
 }
 
 func (c *checker) addRoute(field string, r route) {
-	const mainTable = 254
 	if r.table == mainTable {
 		r.table = 0
 	}

@@ -158,8 +158,8 @@ var commonLANFaults = []lanCase{
 	},
 	{
 		name: "no-return-route", config: lanWithRouter, from: fromOutside, sends: pingFromFar,
-		asks:   []lanQuestion{ask(explainFar, 0, "NO ROUTE", "replies leave by another interface", "chain the sbr plugin")},
-		remedy: &lanChange{edit: []string{lanWithRouter, lanWithRouter + chainSBR}},
+		asks:   []lanQuestion{ask(explainFar, 0, "NO ROUTE", "replies leave by another interface", `add {"dst": "SUBNET", "gw": "ROUTER"}`)},
+		remedy: &lanChange{edit: []string{lanWithRouter, withGateway + `,"routes":[{"dst":"198.51.100.0/24","gw":"$N.1"}]}`}},
 	},
 	{
 		name: "slash-32", config: fixedAddress("$N.9/32"), from: fromOutside,
