@@ -5,6 +5,7 @@ package input
 
 import (
 	"bytes"
+	"encoding/json"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -51,6 +52,9 @@ func (f File) resemblesCNI() bool {
 		return false
 	}
 	keys := topKeys(data)
+	if !json.Valid(data) { // as YAML, it can have other keys
+		keys = apparentKeys(data)
+	}
 	namesPlugin := slices.ContainsFunc(pluginType.FindAllSubmatch(data, -1), func(m [][]byte) bool { return facts.Plugin(string(m[1])).RunsIPAM })
 	return keys.count("cniversion", "ipam", "delegates", "clusternetwork") > 0 || namesPlugin && keys.count("type", "plugins") > 0
 }
@@ -73,19 +77,24 @@ func (s keySet) count(keys ...string) (n int) {
 	return n
 }
 
-// topKeys returns the top-level keys of a YAML or JSON document. If that is malformed or large, it returns whatever
-// looks like a key at any depth.
-func topKeys(doc []byte) keySet {
+// apparentKeys returns whatever looks like a key, at any depth.
+func apparentKeys(doc []byte) keySet {
 	keys := keySet{}
+	for line := range bytes.Lines(doc) {
+		for _, m := range anyKey.FindAllSubmatch(line, -1) {
+			keys[strings.ToLower(string(m[1]))] = true
+		}
+	}
+	return keys
+}
+
+// topKeys returns the top-level keys of a YAML or JSON document, or the apparent ones if it is malformed or large.
+func topKeys(doc []byte) keySet {
 	var root yaml.Node
 	if len(doc) > netconf.MaxBytes || yaml.Unmarshal(doc, &root) != nil {
-		for line := range bytes.Lines(doc) {
-			for _, m := range anyKey.FindAllSubmatch(line, -1) {
-				keys[strings.ToLower(string(m[1]))] = true
-			}
-		}
-		return keys
+		return apparentKeys(doc)
 	}
+	keys := keySet{}
 	for _, n := range root.Content {
 		for key := range yamltext.Pairs(n) {
 			keys[strings.ToLower(key.Value)] = true

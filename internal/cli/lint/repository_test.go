@@ -88,6 +88,7 @@ func TestBrokenFilesFailInARepository(t *testing.T) {
 		"script.yaml":           repoPod + "spec: {containers: [{args: ['${HOME} {{ .Name }}']}]}\n",
 		"plain.conf":            `{"name":"vm","type":"other" "bridge":"br1"}`,
 		"commented.conf":        "# LAN\n" + `{"name":"vm","type":"bridge"}`,
+		"commented.json":        "// LAN\n" + `{"name":"vm","type":"bridge"}`,
 		"plain.json":            `{"name":"vm","type":"bridge",}`,
 		"empty.conflist":        "",
 		"net.d/10-primary.conf": "",
