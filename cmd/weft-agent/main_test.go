@@ -105,3 +105,18 @@ func TestInstall(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyTheDefaultNameChangesBesideMultus(t *testing.T) {
+	for setting, want := range map[string]string{"": "00-multus.conflist_weft.conflist", "confName: 00-a.conflist": "00-a.conflist"} {
+		dir := t.TempDir()
+		file := filepath.Join(dir, "agent.yaml")
+		err := errors.Join(os.WriteFile(file, []byte("cni: {confDir: "+dir+", "+setting+"}"), 0o600),
+			os.WriteFile(filepath.Join(dir, "00-multus.conf"), []byte(`{"type":"multus"}`), 0o600))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if cfg, err := (host{nodeName: "n1"}).loadConfig(options{config: file}); err != nil || cfg.CNI.ConfName != want {
+			t.Errorf("with %q: got %s, %v; want %s", setting, cfg.CNI.ConfName, err, want)
+		}
+	}
+}

@@ -93,7 +93,7 @@ func (c *Config) cniFields() []field {
 	return []field{
 		{Key{"cni.enabled", "true", "attach the networks that pods request by annotation. If false, no CNI configuration is published, and claimed devices reach pods through NRI"}, flag(&c.CNI.Enabled), c.checkEnabled},
 		path(Key{"cni.confDir", "/etc/cni/net.d", "the runtime's CNI configuration directory, where the agent finds the primary configuration and publishes its own"}, &c.CNI.ConfDir),
-		{Key{"cni.confName", "00-weft.conflist", "file name of the published configuration; it must sort first in cni.confDir"}, text(&c.CNI.ConfName), c.checkConfName},
+		{Key{"cni.confName", "00-weft.conflist", "file name of the published configuration; it must sort first in cni.confDir; on a node that had Multus first, the default becomes 00-multus.conflist_weft.conflist"}, text(&c.CNI.ConfName), c.checkConfName},
 		path(Key{"cni.primaryConf", "(found by content)", "path of the primary network's CNI configuration"}, &c.CNI.PrimaryConf),
 		path(Key{"cni.binDir", "/opt/cni/bin", "directory of the CNI plugins on the host"}, &c.CNI.BinDir),
 		{Key{"cni.checkPlugins", "true", "stay unready, and do not publish for the first time, until cni.binDir has weft-cni and the primary network's plugins, or another node has run them from a second directory. Set it to false for a new cluster whose runtime has several plugin directories"}, flag(&c.CNI.CheckPlugins), nil},

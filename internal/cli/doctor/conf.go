@@ -120,6 +120,12 @@ func (d *doctor) readFile(path string) ([]byte, error) {
 	return b, regular.Cause(err)
 }
 
+// confData returns a file in ConfDir, or nil if it cannot be read.
+func (d *doctor) confData(name string) []byte {
+	data, _ := d.readFile(filepath.Join(d.ConfDir, name))
+	return data
+}
+
 // checkOrder checks that Weft's file sorts first, because runtimes use only the first.
 func (d *doctor) checkOrder() {
 	const check = "conf order"
@@ -133,7 +139,7 @@ func (d *doctor) checkOrder() {
 		d.ok(check, "%s is the first of %s", d.files[0].name, output.Count(len(d.files), "configuration"))
 	case at > 0:
 		d.add(ResultFault, check, fmt.Sprintf("the runtime uses %s (%s), not %s", d.files[0].name, strings.Join(d.files[0].types, ", "), d.files[at].name),
-			"remove it, or set cni.confName of the agent to a name that sorts earlier")
+			conflist.OrderRemedy(d.files[0].name, d.confData))
 	default:
 		d.add(ResultFault, check, fmt.Sprintf("Weft's configuration is missing: the runtime uses %s (%s), so pods get no secondary networks", d.files[0].name, strings.Join(d.files[0].types, ", ")),
 			"run weft get node to see why the agent has not written it")

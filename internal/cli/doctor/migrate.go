@@ -342,8 +342,7 @@ func (m *migration) checkDefaultNetwork() {
 func (m *migration) compareDefault(check, path, name string) {
 	object := "file " + m.file
 	if field := m.fieldThatCallsWeft(); field != "" && !m.files[0].weft() {
-		m.addAt(ResultFault, check, object, field, "points to Weft's own configuration: each pod would be attached twice",
-			"Multus selected it because it restarted after Weft was installed; remove Multus from this node")
+		m.addAt(ResultFault, check, object, field, "points to Weft's own configuration: each pod would be attached twice", conflist.MultusCallsWeftRemedy)
 		return
 	}
 	if n := len(m.keys.Objects("delegates")); n > 1 && m.keys.Text("clusterNetwork") == "" {
@@ -360,15 +359,11 @@ func (m *migration) compareDefault(check, path, name string) {
 
 // fieldThatCallsWeft returns the field that makes Weft the default network of Multus, or "".
 func (m *migration) fieldThatCallsWeft() string {
-	base := filepath.Base(m.keys.Text("clusterNetwork"))
-	delegates := m.keys.Objects("delegates")
-	switch {
-	case base == conflist.AliasFile, slices.ContainsFunc(m.files, func(c nodeConf) bool { return c.name == base && c.weft() }):
+	if filepath.Base(m.keys.Text("clusterNetwork")) == conflist.AliasFile { // even if that file is missing
 		return "clusterNetwork"
-	case len(delegates) > 0 && slices.Contains(typesOf(delegates[0]), conflist.Type):
-		return "delegates[0]"
 	}
-	return ""
+	field, _ := multus.WeftAsPrimary(m.keys, m.confData)
+	return field
 }
 
 // checkChained warns about plugins that run only because they are in Multus' file.

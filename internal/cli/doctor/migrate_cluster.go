@@ -201,7 +201,7 @@ func (d *clusterDoctor) checkTakeOver(ctx context.Context, name string) error {
 	if agent == nil || agent.Report == nil || agent.Report.Conflist == "" || agent.DeletionTimestamp != nil {
 		problem, remedy := agent.Problem()
 		if agent != nil && agent.Report != nil && len(agent.Report.Problems) > 0 {
-			problem = agent.Report.Problems[0] // the next one advises removing Multus' file
+			problem = agent.Report.Problems[0] // the next one only says that Multus' file is first
 		}
 		d.add(ResultFault, check, "Weft has not written its conflist yet: "+cmp.Or(problem, "the agent is older than this command"),
 			"keep Multus running on this node; if this lasts, "+cmp.Or(remedy, "install the chart of this command's version"))

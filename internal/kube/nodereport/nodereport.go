@@ -126,14 +126,14 @@ func (r *Report) Uplink(network, annotation, bridge string) (link string, uplink
 }
 
 // InspectCNI adds the plugins in binDir, and a problem if the container runtime
-// prefers another file to the one at confPath.
+// prefers another file to the one at confPath. The remedy depends on that file, and is part of the agent's readiness.
 func (r *Report) InspectCNI(binDir, confPath string) {
 	r.BinDir, r.Plugins = binDir, listPlugins(binDir)
 	dir, own := filepath.Split(confPath)
 	entries, _ := os.ReadDir(dir) // an unreadable directory already makes the agent unready
 	for _, e := range entries {
 		if e.Name() < own && !e.IsDir() && slices.Contains([]string{".conf", ".conflist", ".json"}, filepath.Ext(e.Name())) {
-			r.Problems = append(r.Problems, fmt.Sprintf("the container runtime uses %s instead of %s; remove that file or change cni.confName", dir+e.Name(), own))
+			r.Problems = append(r.Problems, fmt.Sprintf("the container runtime uses %s instead of %s", dir+e.Name(), own))
 			return
 		}
 	}

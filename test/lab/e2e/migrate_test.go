@@ -21,6 +21,7 @@ import (
 // Multus' paths on a node.
 const (
 	multusConf       = confDir + "/00-multus.conf"
+	besideConf       = multusConf + "list_weft.conflist" // Weft's, with the default values
 	multusDir        = "/var/lib/cni/multus"
 	multusKubeconfig = confDir + "/multus.d/multus.kubeconfig"
 )
@@ -273,7 +274,7 @@ func (m *migration) migrate() {
 	done := make(chan error, 1)
 	go func() { done <- m.cp.InstallWeft(m.ctx()) }()
 	m.wait("Weft's configuration", func() error {
-		_, err := m.node.Exec(m.t.Context(), "test", "-s", publishedConf)
+		_, err := m.node.Exec(m.t.Context(), "test", "-s", besideConf)
 		return err
 	})
 	m.shell("rm " + multusConf)
@@ -342,7 +343,7 @@ func (m *migration) rollBack() {
 // tearDown restores the node for other tests.
 func (m *migration) tearDown() {
 	m.t.Helper()
-	m.shell("rm -f " + multusConf)
+	m.shell("rm -f " + multusConf + " " + besideConf)
 	m.nodeReady(true)
 	m.remove("bare", "old-a", "old-b", "new")
 	m.shell("rm -rf /opt/cni/bin/multus /opt/cni/bin/gclog /var/lib/cni/gclog " + filepath.Dir(multusKubeconfig) + " " + multusDir + " " + multusDir + "-of-test")

@@ -20,8 +20,7 @@ func (p *Publisher) checkMultus(s snapshot) error {
 	if p.multus == nil || !multus.Migrating(p.opts.ConfName) {
 		return nil
 	}
-	name, _ := outline(p.primary)
-	if other := multus.OtherPrimary(p.multus, p.current, name); other != "" && p.opts.PrimaryConf == "" {
+	if other := p.otherPrimary(); other != "" && p.opts.PrimaryConf == "" {
 		return fmt.Errorf("leaving this node to Multus: its primary network is %s, but Weft would use %s; "+
 			"set the Helm value agent.config.cni.primaryConf to the right file", other, p.current)
 	}
@@ -30,4 +29,14 @@ func (p *Publisher) checkMultus(s snapshot) error {
 		return fmt.Errorf("leaving this node to Multus: it has %s, but Weft does not; set the Helm value agent.config.cni.%[1]s to true or false", key)
 	}
 	return nil
+}
+
+// otherPrimary describes Multus' primary network, unless that is Weft's, directly or through a conflist of Weft.
+func (p *Publisher) otherPrimary() string {
+	_, conf := multus.WeftAsPrimary(p.multus, p.opts.readFile)
+	if own, err := Read(conf); err == nil && own.PrimaryConf == p.current {
+		return ""
+	}
+	name, _ := outline(p.primary)
+	return multus.OtherPrimary(p.multus, p.current, name)
 }

@@ -31,6 +31,7 @@ func TestTakeOverFromMultus(t *testing.T) {
 		"the same, on CRI-O": {multus: isolatingMultus, name: multus.After, refusal: "namespaceIsolation"},
 		"kept isolation":     {multus: isolatingMultus, isolation: "true"},
 		"dropped on purpose": {multus: isolatingMultus, isolation: "false"},
+		"the default name":   {multus: otherFile, name: multus.Beside},
 		"the name of 0.5.0":  {multus: otherFile, name: "00-multus.conflist.weft.conflist"},
 	} {
 		t.Run(title, func(t *testing.T) {
@@ -72,5 +73,52 @@ func TestMultusDoesNotRegainANode(t *testing.T) {
 			t.Errorf("status %+v, want Weft's file in effect", st)
 		}
 		n.write(multus.File, isolatingMultus)
+	}
+}
+
+const thickCallsWeft = `{"type":"multus-shim","clusterNetwork":"/host/net.d/00-weft.conflist"}`
+
+func TestTakeOverFromAMultusThatCallsWeft(t *testing.T) {
+	for primary, want := range map[string]bool{"10-a.conflist": true, "20-b.conf": false} {
+		n := newNode(t)
+		n.write("10-a.conflist", confA)
+		n.write("20-b.conf", confB)
+		n.opts.PrimaryConf = n.at(primary)
+		n.start()
+		n.pub.Allow()
+		n.pass(time.Second)
+		n.write(multus.File, thickCallsWeft)
+
+		n.opts.PrimaryConf = ""
+		n.opts.ConfName = multus.Before
+		n.start()
+		n.pub.Allow()
+		if st := n.pass(time.Second); st.Published != want {
+			t.Errorf("Multus calls %s through Weft: status %+v, want Published to be %t", primary, st, want)
+		}
+	}
+}
+
+func TestAdviceDependsOnTheEarlierFile(t *testing.T) {
+	for _, c := range []struct{ name, content, want string }{
+		{multus.File, isolatingMultus, "replace Multus with the steps"},
+		{multus.File, `{"type":"multus","delegates":[` + confA + `]}`, "replace Multus with the steps"},
+		{multus.File, `{"type":"multus","delegates":[OWN]}`, "Multus has taken Weft's file"},
+		{multus.File, thickCallsWeft, "Multus has taken Weft's file"},
+		{multus.Before, "OWN", "helm rollback; keep the file"},
+		{multus.After, "OWN", "helm rollback; keep the file"},
+		{"00-a.conflist", "OWN", "helm rollback; if you changed the name on purpose"},
+		{"00-a-weft.conflist", confA, "remove that file"},
+	} {
+		n := newNode(t)
+		n.pub.Allow()
+		n.write("10-a.conflist", confA)
+		n.pass(time.Second)
+		own, err := os.ReadFile(n.at(n.opts.ConfName))
+		n.must(err)
+		n.write(c.name, strings.Replace(c.content, "OWN", string(own), 1))
+		if got := errtext.Of(n.pass(time.Minute).Err); !strings.Contains(got, c.want) {
+			t.Errorf("%s with %s: got %q, want %q", c.name, c.content, got, c.want)
+		}
 	}
 }

@@ -168,8 +168,8 @@ func (p *Publisher) reconcile(ctx context.Context, now time.Time) time.Duration 
 	}
 	st.Err = err
 	if err == nil && s.earlier != "" {
-		st.Err = fmt.Errorf("the runtime ignores Weft because %s in %s sorts before %s; remove that file or change cni.confName",
-			s.earlier, p.opts.ConfDir, p.opts.ConfName)
+		st.Err = fmt.Errorf("the runtime ignores Weft because %s in %s sorts before %s; %s",
+			s.earlier, p.opts.ConfDir, p.opts.ConfName, OrderRemedy(s.earlier, p.opts.readFile))
 	}
 	p.logChange(now, "primary", "cannot use the primary configuration; keeping the last valid one, if any", st.PrimaryErr)
 	p.logChange(now, "publish", "Weft's configuration is not in effect", st.Err)

@@ -53,6 +53,12 @@ func (o Options) fixMode(s snapshot) error {
 	return os.Chmod(o.path(), confMode)
 }
 
+// readFile returns a file in ConfDir, or nil if it cannot be read.
+func (o Options) readFile(name string) []byte {
+	data, _ := regular.Read(filepath.Join(o.ConfDir, name), 2*netconf.MaxBytes)
+	return data
+}
+
 // scan reads the published file and the candidates for the primary.
 func (o Options) scan() snapshot {
 	var s snapshot

@@ -21,15 +21,16 @@ import (
 // Weft's file move to the primary network's. Another installer's copy of Weft's file sorts before
 // that, so it gets them instead, and the primary network in place of weft-cni.
 func (u *uninstall) withdrawConfs() error {
+	first := u.firstConf()
 	// An earlier run has dealt with a hidden file, whose plugins may have been uninstalled since.
-	data, _ := regular.Read(u.confPath(u.ConfName), maxFile)
+	data, _ := regular.Read(u.confPath(first), maxFile)
 	own, _ := conflist.Read(data)
 	if len(own.Appended()) > 0 && len(u.copies()) == 0 {
 		if err := u.handBack(own); err != nil {
 			return fmt.Errorf("move the plugins %s to %s: %w", strings.Join(own.Appended(), ", "), own.PrimaryConf, err)
 		}
 	}
-	if err := u.repairThinMultus(); err != nil {
+	if err := u.repairMultus(); err != nil {
 		return err
 	}
 	if err := u.disableRemovedMultus(); err != nil {
@@ -52,7 +53,7 @@ func (u *uninstall) withdrawConfs() error {
 	}
 	slices.Sort(plugins)
 	for _, kind := range slices.Compact(plugins) {
-		u.logf("restart the pod that installs %s on this node, because it may wait for %s to return", kind, u.ConfName)
+		u.logf("restart the pod that installs %s on this node, because it may wait for %s to return", kind, first)
 	}
 	return nil
 }
@@ -83,7 +84,7 @@ func (u *uninstall) handBack(own conflist.Published) error {
 		return nil
 	}
 	// Runtimes accept several plugins only in a .conflist.
-	to := strings.TrimSuffix(from, filepath.Ext(from)) + ".conflist"
+	to := asConflist(from)
 	if err := rewrite(from, to, own.AppendTo(primary)); err != nil {
 		return err
 	}
@@ -92,6 +93,10 @@ func (u *uninstall) handBack(own conflist.Published) error {
 	}
 	u.logf("moved %s to %s", plugins, to)
 	return nil
+}
+
+func asConflist(path string) string {
+	return strings.TrimSuffix(path, filepath.Ext(path)) + ".conflist"
 }
 
 // rewrite writes a file at to, with the mode of the one at from.

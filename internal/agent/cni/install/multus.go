@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/weftnet/weft/internal/agent/cni/conflist"
 	"github.com/weftnet/weft/internal/agent/cni/multus"
@@ -34,7 +35,7 @@ func (u *uninstall) multusFiles() map[string][]byte {
 // disableRemovedMultus renames the files that Multus left behind when it was removed. The runtime would use
 // them next, and no pod could start. A Multus that is only restarting writes its file again.
 func (u *uninstall) disableRemovedMultus() error {
-	if u.ConfName != multus.Before || multus.Process(u.ProcDir) != "" {
+	if !u.hides(multus.Before) || multus.Process(u.ProcDir) != "" {
 		return nil
 	}
 	for path := range u.multusFiles() {
@@ -46,8 +47,8 @@ func (u *uninstall) disableRemovedMultus() error {
 	return nil
 }
 
-// repairThinMultus gives the primary network back to a Multus that has embedded Weft's conflist as its own.
-func (u *uninstall) repairThinMultus() error {
+// repairMultus gives the primary network back to a Multus that has taken Weft's conflist for it.
+func (u *uninstall) repairMultus() error {
 	for path, data := range u.multusFiles() {
 		if repaired := u.withoutWeft(data); repaired != nil {
 			if err := rewrite(path, path, repaired); err != nil {
@@ -61,11 +62,8 @@ func (u *uninstall) repairThinMultus() error {
 
 // withoutWeft returns the file that Multus would have generated without Weft, or nil if data needs no change.
 func (u *uninstall) withoutWeft(data []byte) []byte {
-	delegates := multus.Parse(data).Objects("delegates")
-	if len(delegates) != 1 {
-		return nil
-	}
-	own, err := conflist.Read(delegates[0].Bytes())
+	field, conf := multus.WeftAsPrimary(multus.Parse(data), u.confData)
+	own, err := conflist.Read(conf)
 	if err != nil {
 		return nil
 	}
@@ -74,15 +72,33 @@ func (u *uninstall) withoutWeft(data []byte) []byte {
 			own = latest
 		}
 	}
-	primary, _ := netconf.ParseObject(own.AppendTo(own.Primary)) // Read has validated it
-	file, _ := netconf.ParseObject(data)                         // and so has Parse
+	file, _ := netconf.ParseObject(data) // Parse has validated it
 	plugins := file.Plugins()
-	plugins[0].Set("delegates", conflist.Array([]*netconf.Object{primary}))
-	if plugins[0] != file {
+	keys := plugins[0]
+	if field == "clusterNetwork" {
+		keys.Set(field, netconf.String(u.primaryPath(own, filepath.Dir(keys.Text(field)))))
+	} else {
+		delegates := keys.Objects("delegates")
+		delegates[0], _ = netconf.ParseObject(own.AppendTo(own.Primary)) // Read has validated it
+		keys.Set("delegates", conflist.Array(delegates))
+		if version, ok := delegates[0].Get("cniVersion"); ok { // Multus returns the primary network's result as it is
+			file.Set("cniVersion", version)
+		}
+	}
+	if keys != file {
 		file.Set("plugins", conflist.Array(plugins))
 	}
-	if version, ok := primary.Get("cniVersion"); ok { // Multus returns the primary network's result as it is
-		file.Set("cniVersion", version)
-	}
 	return file.Bytes()
+}
+
+// primaryPath returns the path of own's primary network for a Multus that has ConfDir mounted at mount.
+func (u *uninstall) primaryPath(own conflist.Published, mount string) string {
+	path := own.PrimaryConf
+	if u.hides(filepath.Base(path)) { // handBack has replaced it
+		path = asConflist(path)
+	}
+	if rest, inside := strings.CutPrefix(path, filepath.Clean(u.ConfDir)+"/"); inside {
+		return filepath.Join(mount, rest)
+	}
+	return path
 }

@@ -24,6 +24,13 @@ func (h *host) besideMultus(process string) {
 	must(h.T, os.CopyFS(h.ProcDir, fstest.MapFS{"7/comm": {Data: []byte(process + "\n")}}))
 }
 
+// loseValues leaves the conflist of a finished migration on a node whose agent has the default settings.
+func (h *host) loseValues() {
+	h.Helper()
+	h.besideMultus("kubelet")
+	h.ConfName = multus.Beside
+}
+
 func (h *host) readConf(name string) string {
 	h.Helper()
 	b, err := os.ReadFile(filepath.Join(h.ConfDir, name))
@@ -47,6 +54,30 @@ func TestRollbackRepairsThinMultus(t *testing.T) {
 	}
 }
 
+func TestRollbackBesideThickMultus(t *testing.T) {
+	const primary = `{"type":"multus-shim","clusterNetwork":"/host/net.d/10-pa.conflist"}`
+	for before, want := range map[string]string{
+		primary:                  primary,
+		`{"type":"multus-shim"}`: `{"type":"multus-shim"}`,
+		`{"type":"multus-shim","clusterNetwork":"/host/net.d/00-weft.conflist"}`: primary,
+	} {
+		h := installed(t)
+		must(t, os.WriteFile(filepath.Join(h.ConfDir, multus.File), []byte(before), 0o600))
+		h.withdrawUntil("")
+		if got := h.readConf(multus.File); got != want {
+			t.Errorf("%s became %s, want %s", before, got, want)
+		}
+	}
+}
+
+func TestRemovalAfterLostValuesKeepsAppendedPlugins(t *testing.T) {
+	h := installed(t)
+	h.appendPlugin("00-weft.conflist", "istio-cni")
+	h.loseValues()
+	h.withdrawUntil("")
+	h.wantChains("10-pa.conflist: pa istio-cni")
+}
+
 func TestRemovalDisablesTheFileOfARemovedMultus(t *testing.T) {
 	both := []string{"00-multus.conflist: multus istio-cni", "10-pa.conflist: pa"}
 	for name, c := range map[string]struct {
@@ -54,8 +85,13 @@ func TestRemovalDisablesTheFileOfARemovedMultus(t *testing.T) {
 		want    []string
 	}{
 		"Multus is gone": {func(h *host) { h.besideMultus("kubelet") }, both[1:]},
-		"Multus runs":    {func(h *host) { h.besideMultus("thin_entrypoint") }, both},
-		"no migration":   {func(h *host) { h.ProcDir = h.TempDir() }, both},
+		"lost values":    {(*host).loseValues, both[1:]},
+		"never had Weft": {func(h *host) {
+			h.besideMultus("kubelet")
+			must(h.T, os.Remove(filepath.Join(h.ConfDir, multus.Before)))
+		}, both},
+		"Multus runs":  {func(h *host) { h.besideMultus("thin_entrypoint") }, both},
+		"no migration": {func(h *host) { h.ProcDir = h.TempDir() }, both},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := installed(t)

@@ -13,6 +13,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -158,6 +159,30 @@ func (u *uninstall) readFormer() error {
 		}
 	}
 	return nil
+}
+
+// hides reports whether the named file is one that the removal hides.
+func (u *uninstall) hides(name string) bool {
+	return slices.ContainsFunc(u.confs, func(c published) bool { return c.name == name })
+}
+
+// confData returns the content of Weft's conflist of that name, even if it is hidden, or nil.
+func (u *uninstall) confData(name string) []byte {
+	for _, c := range u.confs {
+		if c.name == name {
+			return c.data
+		}
+	}
+	return nil
+}
+
+// firstConf returns the name of the conflist that the runtime prefers. After lost settings, that is not ConfName.
+func (u *uninstall) firstConf() string {
+	first := u.ConfName
+	for _, c := range u.confs {
+		first = min(first, c.name)
+	}
+	return first
 }
 
 // pluginConf returns the weft-cni entry of the first readable conflist, or nil.

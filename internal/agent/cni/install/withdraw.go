@@ -81,7 +81,7 @@ func (w *Withdrawal) Run(ctx context.Context, progress io.Writer) error {
 	// Keep checking after the last record is gone: an ADD may still be in flight.
 	for {
 		// A Multus that was starting may have read the conflist just before it was hidden.
-		if err := u.repairThinMultus(); err != nil {
+		if err := u.repairMultus(); err != nil {
 			return err
 		}
 		pending, err := w.releaseAll(ctx, u)

@@ -12,9 +12,49 @@ import (
 
 func TestNamesSortAroundMultus(t *testing.T) {
 	// The fifth is the name in the migration of 0.5.0, whose file an upgrade leaves behind.
-	names := []string{Before, File, File + "list", After, "00-multus.conflist.weft.conflist", "00-weft.conflist"}
+	names := []string{Before, File, File + "list", After, "00-multus.conflist.weft.conflist", Beside, "00-weft.conflist"}
 	if !slices.IsSorted(names) {
 		t.Errorf("want this order: %q", names)
+	}
+}
+
+func TestDefaultName(t *testing.T) {
+	const usual = "00-weft.conflist"
+	for _, c := range []struct {
+		files []string
+		want  string
+	}{
+		{[]string{"10-a.conflist"}, usual},
+		{[]string{File + ".disabled", File + "list.cilium_bak"}, usual},
+		{[]string{File}, Beside},
+		{[]string{File + "list"}, Beside},
+		{[]string{Before}, Beside}, // a rollback of the migration would install Multus again
+		{[]string{After}, Beside},
+		{[]string{File, usual}, usual},
+		{[]string{Beside, usual}, Beside},
+	} {
+		dir := t.TempDir()
+		for _, name := range c.files {
+			if err := os.WriteFile(dir+"/"+name, nil, 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := DefaultName(dir, usual); got != c.want {
+			t.Errorf("beside %q: got %s, want %s", c.files, got, c.want)
+		}
+	}
+}
+
+func TestIsolates(t *testing.T) {
+	for keys, want := range map[string]bool{
+		`"namespaceIsolation":true`:  true,
+		`"NamespaceIsolation":true`:  true,
+		`"namespaceIsolation":false`: false,
+		`"logToStderr":true`:         false,
+	} {
+		if got := Isolates(Parse([]byte(`{"type":"multus",` + keys + `}`))); got != want {
+			t.Errorf("%s: got %t, want %t", keys, got, want)
+		}
 	}
 }
 
