@@ -146,6 +146,8 @@
   {{- $_ := set $install "command" (concat $install.command (list "--plugins" $names)) }}
 {{- end }}
 {{- if (.Values.uninstall).enabled }}
+  {{- /* A node keeps Weft's conflist when it leaves the canary of a migration, as after "helm rollback". */}}
+  {{- $_ := unset $pod.nodeSelector "weft" }}
   {{- include "weft.patch" (dict "onto" $agent "patch" (include "weft.file" (list . "withdraw/daemonset.yaml") | fromYaml)) }}
 {{- end }}
 {{ toYaml $agent }}
