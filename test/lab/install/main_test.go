@@ -33,9 +33,11 @@ func check(t *testing.T, err error) {
 	}
 }
 
-func startCluster(t *testing.T, nodes int) *lab.ControlPlane {
+func startCluster(t *testing.T, nodes int, apiServerArgs ...string) *lab.ControlPlane {
 	t.Helper()
-	cp, err := lab.Up(t.Context(), lab.OptionsFromEnv(), nodes)
+	options := lab.OptionsFromEnv()
+	options.APIServerArgs = append(options.APIServerArgs, apiServerArgs...)
+	cp, err := lab.Up(t.Context(), options, nodes)
 	check(t, err)
 	t.Cleanup(func() {
 		if t.Failed() {

@@ -37,9 +37,9 @@ export XDG_RUNTIME_DIR=$HOME KUBECONFIG=$HOME/kubeconfig SSL_CERT_FILE=$HOME/ca.
 trap 'declare -p CHART PATH >~/variables' EXIT
 `
 
-func newTerminal(t *testing.T, nodes int) *terminal {
+func newTerminal(t *testing.T, nodes int, apiServerArgs ...string) *terminal {
 	t.Helper()
-	cp := startCluster(t, nodes)
+	cp := startCluster(t, nodes, apiServerArgs...)
 	term := &terminal{t: t, cp: cp, home: userDir(t)}
 	kubeconfig, err := os.ReadFile(cp.Kubeconfig)
 	check(t, err)

@@ -69,9 +69,10 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list]
+  # With the admission plugin OwnerReferencesPermissionEnforcement, setting an owner requires delete.
   - apiGroups: [k8s.cni.cncf.io]
     resources: [ipamclaims]
-    verbs: [get, list, update]
+    verbs: [get, list, update, delete]
   - apiGroups: [k8s.cni.cncf.io]
     resources: [ipamclaims/status]
     verbs: [update]
