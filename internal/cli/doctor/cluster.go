@@ -52,11 +52,13 @@ func Cluster(ctx context.Context, api *rest.Client) (*Report, error) {
 	if len(d.agents) > 0 {
 		d.warnAboutMultus()
 		d.checkAgents()
+		d.checkOperator(ctx)
 		d.checkVersions()
 	} else if !d.refuseOpenShift() {
 		d.warnAboutMultus()
 		d.preflight(ctx)
 	}
+	d.checkLeftoverConflists(ctx)
 	listed := d.listNetworks(ctx)
 	pods := d.checkPods(ctx)
 	if listed {

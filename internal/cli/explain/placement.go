@@ -28,7 +28,8 @@ func (ex *examination) checkPlacement(ctx context.Context, api *rest.Client, pla
 	if lacks == "" {
 		return
 	}
-	const recreate = "recreate the pod while weft-operator is ready; the Helm value placement.failurePolicy=Fail refuses pods while it is not"
+	const recreate = "recreate the pod while weft-operator is ready and the API server can reach its TCP port 9443; " +
+		"once that works, the Helm value placement.failurePolicy=Fail refuses pods during an outage"
 	switch since, err := cluster.PlacementSince(ctx, api); {
 	case errors.Is(err, cluster.ErrNoPlacement):
 	case err != nil:

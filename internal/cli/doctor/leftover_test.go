@@ -1,0 +1,35 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestNodeCallsWeftWithoutAnAgent(t *testing.T) {
+	const (
+		event   = `{kind: Event, metadata: {name: e}, involvedObject: {uid: u}, message: 'plugin type="multus" failed (add): plugin type="weft-cni" failed (add)'}`
+		waiting = `{kind: Pod, metadata: {name: a, uid: u}, spec: {nodeName: n1}}`
+		started = `{kind: Pod, metadata: {name: a, uid: u}, spec: {nodeName: n1}, status: {podIP: 10.0.0.2}}`
+	)
+	for name, c := range map[string]struct{ objects, findings []string }{
+		"a waiting pod":  {[]string{event, waiting}, []string{"warn removal: pods cannot start on n1"}},
+		"it has started": {[]string{event, started}, nil},
+		"it is deleted":  {[]string{event}, nil},
+		"another plugin": {[]string{strings.Replace(event, "weft-cni", "bridge", 1), waiting}, nil},
+		"its node has an agent": {
+			[]string{event, waiting, agentPod("", "", ""), strings.Replace(readyNode, "n1", "n2", 1)},
+			[]string{"fault nodes: node n2"},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			report, err := Cluster(t.Context(), serveObjects(t, append(c.objects, readyNode)...))
+			if err != nil {
+				t.Fatal(err)
+			}
+			expect(t, report, c.findings...)
+		})
+	}
+}

@@ -1,0 +1,20 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import "testing"
+
+func TestOperatorWithoutAReadyPod(t *testing.T) {
+	for fields, findings := range map[string][]string{
+		"metadata: {name: weft-operator, namespace: kube-system}, status: {replicas: 2}":                   {"warn operator: kube-system/weft-operator: has no ready pod"},
+		"metadata: {name: weft-operator, namespace: kube-system}, status: {replicas: 2, readyReplicas: 1}": nil,
+		"metadata: {name: weft-operator, namespace: tenant}":                                               nil,
+	} {
+		report, err := Cluster(t.Context(), serveObjects(t, readyNode, agentPod("", "", ""), "{kind: Deployment, "+fields+"}"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		expect(t, report, findings...)
+	}
+}
