@@ -177,13 +177,8 @@ func (r *guideRig) removeBoth() {
 	r.waitForWithdrawal()
 	flows()
 	r.remove("right", "new")
-	r.run(r.command(page, "kubectl -n kube-system rollout"))
-	r.agentsGone()
-	for _, node := range r.nodes() {
-		node.create("plain", "", withGracePeriod)
-		r.running("plain")
-		r.remove("plain")
-	}
+	r.finishRemoval()
+	r.startsOrdinaryPods()
 
 	r.applyMultus()
 	r.startAttachedBy(multusDir, "back")
