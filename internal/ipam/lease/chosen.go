@@ -53,18 +53,22 @@ func (c Claim) pending() []netip.Addr {
 // kept returns the addresses whose leases the claim keeps.
 func (c Claim) kept() []netip.Addr { return append(c.Addresses(), c.pending()...) }
 
-// Recorded returns the claim with its status copied into its annotation, and whether that is a change.
+// Recorded returns the claim with its status copied into its annotation, and whether that is a change. A chosen
+// value stays and loses the mark, or a return to the recorded value would look like the operator's copy.
 func (c Claim) Recorded() (Claim, bool) {
-	if c.Chosen() || c.Status.IPs == nil {
+	if c.Status.IPs == nil {
 		return c, false
 	}
 	before := c.Annotations
 	c.Annotations = map[string]string{}
 	maps.Copy(c.Annotations, before)
-	if value := strings.Join(c.Status.IPs, ","); value != "" {
+	switch value := strings.Join(c.Status.IPs, ","); {
+	case c.Chosen():
+		delete(c.Annotations, recordedAs)
+	case value != "":
 		c.Annotations[ipam.ClaimAnnotation] = value
 		c.Annotations[recordedAs] = c.reference().String() + " " + value
-	} else {
+	default:
 		delete(c.Annotations, ipam.ClaimAnnotation)
 		delete(c.Annotations, recordedAs)
 	}
@@ -105,12 +109,28 @@ func (k *claimKeeper) applyRequested(ctx context.Context, c Claim, assignments [
 		return refused, nil
 	}
 	if why == nil {
-		why = ipam.CheckClaimAddress(r.Ranges, refused[0])
+		why = k.checkChosen(r, refused[0])
 	}
 	if why == nil {
 		why = fmt.Errorf("the pod requests another address than %s; remove one of the requests", refused[0])
 	}
 	return nil, fmt.Errorf("%w %s: annotation %s: network %s on node %s: %w", ErrClaim, c.reference(), ipam.ClaimAnnotation, r.Network, k.node.cfg.Node, why)
+}
+
+// checkChosen returns an error unless the ranges of this node have a chosen address.
+func (k *claimKeeper) checkChosen(r *ipam.Request, addr netip.Addr) error {
+	err := ipam.CheckClaimAddress(r.Ranges, addr)
+	zones := k.node.network(r.Network).ByNode
+	if err == nil || zones == nil {
+		return err
+	}
+	for _, pool := range zones.Pools() {
+		local := slices.ContainsFunc(r.Ranges, func(from ipam.Range) bool { return len(pool.Usable.Intersect(from.Usable)) > 0 })
+		if len(pool.Nodes) > 0 && !local && pool.Usable.Contains(addr) {
+			return fmt.Errorf("%s belongs to the nodes with %.200q; give the pod that nodeSelector, or list one address for each zone", addr, pool.Nodes)
+		}
+	}
+	return err
 }
 
 // requestEach gives each assignment the first free one of addrs that its range allows. It returns the addresses

@@ -76,7 +76,7 @@ func TestEditedAnnotationAppliesAtTheNextStartUnlessForbidden(t *testing.T) {
 	w.stop(w.add(w.a, w.replica("web-0"), r))
 	c, _ := w.mem.claims["ns/web-0.net1"].Recorded()
 	c.Annotations[ipam.ClaimAnnotation] = "10.1.0.7"
-	if _, changed := c.Recorded(); changed {
+	if next, _ := c.Recorded(); next.Annotations[ipam.ClaimAnnotation] != "10.1.0.7" {
 		t.Error("the operator would overwrite the edit")
 	}
 	w.applyClaim(c)
@@ -84,6 +84,51 @@ func TestEditedAnnotationAppliesAtTheNextStartUnlessForbidden(t *testing.T) {
 	w.addWants(ErrClaim, w.a, w.replica("web-0"), asking(r, netip.MustParseAddr("10.1.0.8")))
 	w.stop(w.gets("10.1.0.7", w.a, w.replica("web-0"), r))
 	w.gets("10.1.0.7", w.b, w.replica("web-0"), r) // the status has it now
+}
+
+func TestRevertedAnnotationApplies(t *testing.T) {
+	w := newScene(t)
+	r := sticky(lowest(sparse))
+	w.stop(w.gets("10.1.0.1", w.a, w.replica("web-0"), r))
+	for _, ip := range []string{"10.1.0.7", "10.1.0.1"} {
+		c, _ := w.mem.claims["ns/web-0.net1"].Recorded()
+		c.Annotations[ipam.ClaimAnnotation] = ip + "/16"
+		c, _ = c.Recorded()
+		w.applyClaim(c)
+		w.stop(w.gets(ip, w.a, w.replica("web-0"), r))
+	}
+}
+
+func TestChosenAddressOfAnotherZoneNamesThatZone(t *testing.T) {
+	n := ParseNetwork("ns/net", `{"type":"macvlan","ipam":{"type":"weft-ipam","sticky":true,"ranges":[[
+		{"nodes":{"zone":"a"},"use":{"subnet":"10.1.0.0/24","rangeEnd":"10.1.0.99"}},
+		{"nodes":{"zone":"b"},"use":{"subnet":"10.1.0.0/24","rangeStart":"10.1.0.100"}},
+		{"nodes":{"zone":"c"},"use":{"subnet":"10.3.0.0/24"}}]]}}`)
+	w := newScene(t)
+	w.a.agent.SetNetwork(n)
+	r := &ipam.Request{Network: n.Name, Ranges: n.RangesOn(map[string]string{"zone": "a"})}
+	keeper := claimKeeper{node: w.a.agent.Allocator}
+	for ip, want := range map[string]string{
+		"10.1.0.7": "<nil>", "10.1.0.107": `the nodes with "zone=b"`, "10.3.0.7": `the nodes with "zone=c"`,
+		"10.1.0.1": "a gateway", "10.9.0.7": "in none of the network's ranges",
+	} {
+		_, err := keeper.applyRequested(t.Context(), choosing("net", ip), []*assignment{{request: r, from: r.Ranges[0]}}, nil)
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %q", ip, err, want)
+		}
+	}
+}
+
+func TestUnneededAddressIsNoProblemForTheClaimThatChoseIt(t *testing.T) {
+	l := Object("", "ns/net", netip.MustParseAddr("10.1.0.7"))
+	l.Spec.Claim = &Reference{Namespace: "ns", Name: "web-1.net1"}
+	networks := []Network{{Name: "ns/net", CNIName: "net", Type: ipam.Type, Ranges: sparse.Ranges, Keeps: true}}
+	for unneeded, want := range map[bool]string{true: "<nil>", false: "stop both pods"} {
+		err := NewClaimIndex([]*Lease{WithUnneeded(l, unneeded)}, networks).Check(choosing("net", "10.1.0.7"))
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("unneeded=%t: got %v, want %q", unneeded, err, want)
+		}
+	}
 }
 
 func TestRecordedAddressCountsOnlyForARestoredClaim(t *testing.T) {

@@ -77,11 +77,7 @@ func (ci ClaimIndex) Check(c Claim) error {
 func (ci ClaimIndex) missing(c Claim) (leases []*Lease, problem error) {
 	_, problem = c.Requested()
 	for i, addr := range c.kept() {
-		known := ci.leasedOn[claimAddress{c.reference().String(), addr}]
-		n, ok := networkOf(ci.byCNIName[c.Spec.Network], c.Namespace, addr, known)
-		if !ok {
-			n, ok = networkOf(ci.byAnyName[c.Spec.Network], c.Namespace, addr, known)
-		}
+		n, ok := ci.network(c, addr)
 		if i >= len(c.Status.IPs) {
 			if err := ci.checkPending(c, n, addr); err != nil {
 				problem = cmp.Or(problem, err)
@@ -94,12 +90,32 @@ func (ci ClaimIndex) missing(c Claim) (leases []*Lease, problem error) {
 			l = Object(n.Space, n.Name, addr)
 			l.Spec.Claim = c.reference()
 			leases = append(leases, l)
+		case Unneeded(l) && c.Chosen(): // the claim's pod gets it when it starts
 		case !sameClaim(l.Spec.Claim, c.reference()):
-			problem = cmp.Or(problem, fmt.Errorf("%s is leased to %s; choose another address, or delete this claim if it is a copy",
+			problem = cmp.Or(problem, fmt.Errorf("%s is leased to %s; choose another address, stop both pods if they swap addresses, or delete this claim if it is a copy",
 				addr, userOf(l, l.Spec.Holders, c.Namespace)))
 		}
 	}
 	return leases, problem
+}
+
+// Awaited returns the names of the leases for the addresses that a claim requests and may have, but lacks.
+func (ci ClaimIndex) Awaited(c Claim) (names []string) {
+	for _, addr := range c.pending() {
+		if n, _ := ci.network(c, addr); ci.checkPending(c, n, addr) == nil {
+			names = append(names, Name(n.Space, addr))
+		}
+	}
+	return names
+}
+
+// network returns the network of one of a claim's addresses.
+func (ci ClaimIndex) network(c Claim, addr netip.Addr) (Network, bool) {
+	known := ci.leasedOn[claimAddress{c.reference().String(), addr}]
+	if n, ok := networkOf(ci.byCNIName[c.Spec.Network], c.Namespace, addr, known); ok {
+		return n, true
+	}
+	return networkOf(ci.byAnyName[c.Spec.Network], c.Namespace, addr, known)
 }
 
 // checkPending returns an error unless a claim may request addr on n, which is zero if no one network has it.

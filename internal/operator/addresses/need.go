@@ -28,9 +28,10 @@ const maxReadPause = 10 * time.Minute
 
 // Why a claim does not need an address.
 const (
-	whyReplaced  = "its interface has other addresses"
-	whyNotSticky = "its network is no longer sticky"
-	whyDetached  = "its pod runs without the network"
+	whyReplaced   = "its interface has other addresses"
+	whyNotSticky  = "its network is no longer sticky"
+	whyDetached   = "its pod runs without the network"
+	whyReassigned = "its annotation names another address, and another claim asks for this one"
 )
 
 // networkIndex finds NADs by namespace/name and by CNI name.
@@ -79,6 +80,35 @@ func (p *pruner) unneeded(ctx context.Context, c *claimCheck, networks networkIn
 		return nil, "", err
 	}
 	return c.Addresses(), whyDetached, nil
+}
+
+// awaitedLeases returns the names of the leases that claims ask for.
+func awaitedLeases(claims []lease.Claim, index lease.ClaimIndex) map[string]bool {
+	awaited := map[string]bool{}
+	for _, c := range claims {
+		for _, name := range index.Awaited(c) {
+			awaited[name] = true
+		}
+	}
+	return awaited
+}
+
+// reassigned returns the claim's addresses without a holder that a user has given to another claim. That takes
+// both annotations, so a typo in one of them loses no address.
+func (c *claimCheck) reassigned(networks networkIndex, awaited map[string]bool) (addrs []netip.Addr) {
+	chosen, _ := c.Requested() // an invalid annotation gives up no address
+	for _, l := range c.leases {
+		addr := addressOf(l)
+		if !awaited[l.Name] || !idle(l) || !slices.Contains(c.Addresses(), addr) {
+			continue
+		}
+		n := networks.byName[l.Spec.Network]
+		overrides := func(r ipam.Range) bool { return r.Contains(addr) && slices.ContainsFunc(chosen, r.Contains) }
+		if slices.ContainsFunc(n.Ranges, overrides) && lease.CheckRules(n.Rules, c.Namespace) == nil {
+			addrs = append(addrs, addr)
+		}
+	}
+	return addrs
 }
 
 func idle(l *lease.Lease) bool { return len(l.Spec.Holders) == 0 }

@@ -81,11 +81,11 @@ func overtaken(err error) bool {
 }
 
 // prune updates claims in place and returns the first error. Its arguments may be stale.
-func (p *pruner) prune(ctx context.Context, byClaim map[string][]*lease.Lease, claims []lease.Claim, networks networkIndex) (first error) {
+func (p *pruner) prune(ctx context.Context, byClaim map[string][]*lease.Lease, claims []lease.Claim, networks networkIndex, awaited map[string]bool) (first error) {
 	states := map[types.UID]claimState{}
 	for i := range claims {
 		c := &claimCheck{Claim: &claims[i], leases: byClaim[claims[i].Namespace+"/"+claims[i].Name], state: p.states[claims[i].UID]}
-		if err := p.check(ctx, c, networks); err != nil && !overtaken(err) && first == nil {
+		if err := p.check(ctx, c, networks, awaited); err != nil && !overtaken(err) && first == nil {
 			first = fmt.Errorf("release the unneeded addresses of IPAMClaim %s/%s: %w", c.Namespace, c.Name, err)
 		}
 		states[c.UID] = c.state
@@ -95,9 +95,13 @@ func (p *pruner) prune(ctx context.Context, byClaim map[string][]*lease.Lease, c
 	return first
 }
 
-func (p *pruner) check(ctx context.Context, c *claimCheck, networks networkIndex) error {
+func (p *pruner) check(ctx context.Context, c *claimCheck, networks networkIndex, awaited map[string]bool) error {
 	confirm := slices.ContainsFunc(c.Addresses(), func(addr netip.Addr) bool { return c.wanted(addr) || p.expired(c, addr) })
 	addrs, why, errPod := p.unneeded(ctx, c, networks, confirm)
+	if len(addrs) == 0 {
+		addrs = c.reassigned(networks, awaited)
+		why = whyReassigned
+	}
 	requested, _ := c.Requested() // an invalid annotation keeps no address
 	addrs = slices.DeleteFunc(addrs, func(addr netip.Addr) bool { return slices.Contains(requested, addr) })
 	if fresh := c.setUnneeded(addrs); len(fresh) > 0 {

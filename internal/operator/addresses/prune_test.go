@@ -126,7 +126,9 @@ func (r *pruneRig) keeps(d time.Duration, want string) {
 		if r.ipam != "" {
 			networks = append(networks, lease.ParseNetwork("ns/data", `{"type":"macvlan","ipam":{"type":"weft-ipam",`+r.ipam+`}}`))
 		}
-		if err := r.pruner.prune(r.t.Context(), leasesByClaim(leases), r.claims, indexNetworks(networks)); err != nil {
+		networks = append(networks, lease.ParseNetwork("ns/apart", `{"type":"macvlan","ipam":{"type":"weft-ipam","network_name":"apart",`+sticky+`}}`))
+		awaited := awaitedLeases(r.claims, lease.NewClaimIndex(leases, networks))
+		if err := r.pruner.prune(r.t.Context(), leasesByClaim(leases), r.claims, indexNetworks(networks), awaited); err != nil {
 			r.t.Fatal(err)
 		}
 	}
@@ -209,6 +211,46 @@ func TestChosenAddressIsNeverUnneeded(t *testing.T) {
 		r.claims[0].Annotations = map[string]string{"weftnet.github.io/ips": "10.0.0.1"}
 		r.keeps(2*time.Hour, "10.0.0.9 10.0.0.1")
 	})
+}
+
+func TestAddressMovesOnlyIfBothClaimsSaySo(t *testing.T) {
+	const dual = sticky + `,"ipRanges":[{"range":"fd00::/64"}]`
+	for name, c := range map[string]struct {
+		has, chooses         string
+		network, otherChoice string // of the second claim
+		moves                bool
+	}{
+		"reassigned":           {"10.0.0.1", "10.0.0.2", "data", "10.0.0.1", true},
+		"still running":        {"10.0.0.1*", "10.0.0.2", "data", "10.0.0.1", false},
+		"own typo":             {"10.0.0.1", "10.0.0.2", "data", "10.0.0.2", false},
+		"the other's typo":     {"10.0.0.1", "10.0.0.1", "data", "10.0.0.1", false},
+		"no annotation":        {"10.0.0.1", "", "data", "10.0.0.1", false},
+		"outside the range":    {"10.0.0.1", "10.9.0.2", "data", "10.0.0.1", false},
+		"only IPv6 is chosen":  {"10.0.0.1", "fd00::2", "data", "10.0.0.1", false},
+		"another network_name": {"10.0.0.1", "10.0.0.2", "apart", "10.0.0.1", false},
+		"unknown network":      {"10.0.0.1", "10.0.0.2", "dtaa", "10.0.0.1", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newPruneRig(t, dual, c.has, "StatefulSet")
+				r.claims[0].Annotations = map[string]string{"weftnet.github.io/ips": c.chooses}
+				r.claims = append(r.claims, lease.Claim{
+					ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "db-1.net1", UID: "other", Annotations: map[string]string{"weftnet.github.io/ips": c.otherChoice}},
+					Spec:       lease.ClaimSpec{Network: c.network, Interface: "net1"},
+				})
+				r.keeps(look, "10.0.0.1")
+				if got := lease.Unneeded(r.lease("10.0.0.1")); got != c.moves {
+					t.Fatalf("Unneeded is %t, want %t", got, c.moves)
+				}
+				if c.moves {
+					r.ask("10.0.0.1")
+					r.keeps(look, "")
+				} else {
+					r.keeps(2*time.Hour, "10.0.0.1")
+				}
+			})
+		})
+	}
 }
 
 func TestRevertedEditRestartsTheHour(t *testing.T) {
