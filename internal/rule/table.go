@@ -62,6 +62,7 @@ const (
 	RepeatedSharedDevice       ID = "repeated-shared-device"
 	UnlistedRDMAClaim          ID = "unlisted-rdma-claim"
 	RDMAPresenceTest           ID = "rdma-presence-test"
+	RefusedClaimParameters     ID = "refused-claim-parameters"
 	UnusableVMBinding          ID = "unusable-vm-binding"
 	CopiedNetworkStatus        ID = "copied-network-status"
 )
@@ -296,6 +297,10 @@ func All() []Rule { //nolint:funlen // a table
 		{
 			RDMAPresenceTest, Warning, "A device selector tests only whether the attribute `rdma` exists. Every device has it.",
 			"compare rdma with true or false; a claim or template must be recreated for that",
+		},
+		{
+			RefusedClaimParameters, Warning, "No known pool of a request accepts its parameters, so its pod would not start.",
+			"set allowVFIO or allowTrust on the pool if the message names it; otherwise remove the parameter, or select another pool",
 		},
 		{
 			UnusableVMBinding, Warning,

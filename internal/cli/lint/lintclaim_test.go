@@ -131,3 +131,37 @@ func TestSelectorThatTestsOnlyForThePresenceOfRDMA(t *testing.T) {
 	byValue := fmt.Sprintf(class, selecting(ownAttribute+"rdma"))
 	wantOnly(t, byValue+rdmaObjects("requests: ["+exactly("a", "c", selecting(has))+"]"), "", "")
 }
+
+func TestParametersThatEveryPoolRefuses(t *testing.T) {
+	const (
+		objects = `{apiVersion: cilium.io/v2alpha1, kind: CiliumNetworkDriverClusterConfig, metadata: {name: c}, spec: {spec: {
+  deviceManagerConfigs: {rdma: {enabled: true}}, pools: [%s]}}}
+---
+{apiVersion: resource.k8s.io/v1, kind: DeviceClass, metadata: {name: c}, spec: {%s}}
+---
+{apiVersion: resource.k8s.io/v1, kind: ResourceClaim, metadata: {name: c}, spec: {devices: {requests: [{name: net, exactly: {deviceClassName: c}}],
+  config: [{opaque: {driver: networkdriver.cilium.io, parameters: {%s}}}]}}}
+`
+		plain     = "{name: a, filter: {deviceManagers: [sr-iov]}},"
+		permitted = "{name: b, allowVFIO: true, allowTrust: true, filter: {deviceManagers: [sr-iov]}},"
+		rdma      = "{name: a, filter: {deviceManagers: [rdma]}},"
+		inA       = `pool == "a"`
+	)
+	for _, c := range []struct{ pools, selector, parameters, want string }{
+		{plain + permitted, inA, "driver: vfio-pci", "request net: driver: not allowed in pool a; an administrator must set allowVFIO"},
+		{plain, inA, `trust: "on"`, "trust on: not allowed"},
+		{plain, `pfName == "ens1f0"`, `spoofchk: "off"`, "allowTrust"},
+		{"{name: a, filter: {deviceManagers: [dummy, host-nic]}}", inA, "vlan: 5", "vlan 5: a device of pool a is not an SR-IOV VF"},
+		{"{name: a, filter: {drivers: [vfio-pci]}}", inA, "mtu: 9000", "has no network interface"},
+		{rdma, inA, "podIfName: x", "takes no parameters"},
+
+		{plain, inA, `trust: "off", spoofchk: "on", vlan: 5`, ""},
+		{plain + permitted, `pool == "b"`, `driver: vfio-pci, trust: "on"`, ""},
+		{plain + permitted, `pool in ["a", "b"]`, "driver: vfio-pci", ""},
+		{plain, `pool == "elsewhere"`, "driver: vfio-pci", ""},
+		{rdma + permitted, "rdma == true", "vlan: 5", ""},
+		{"{name: a, filter: {deviceManagers: [dummy, sr-iov]}}", inA, "vlan: 5", ""},
+	} {
+		wantOnly(t, fmt.Sprintf(objects, c.pools, selecting(ownAttribute+c.selector), c.parameters), "refused-claim-parameters", c.want)
+	}
+}

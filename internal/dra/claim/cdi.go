@@ -25,6 +25,7 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
+	"github.com/weftnet/weft/internal/dra/permit"
 	"github.com/weftnet/weft/internal/dra/record"
 	"github.com/weftnet/weft/internal/host/atomicfile"
 )
@@ -52,7 +53,7 @@ func (c *Claims) kubeletDevices(claim *resourceapi.ResourceClaim, driver string,
 			d := l.body.Devices[i]
 			row, _ := c.row(claim.UID, d)
 			out.Metadata = c.metadata(row, l.prepared[i])
-			required = required || vfioParameter(d.Config) != "" || row.Manager == device.RDMA
+			required = required || permit.VFIOParameter(d.Config) != "" || row.Manager == device.RDMA
 			if edits := (cdi.ContainerEdits{Env: env[i], DeviceNodes: c.deviceNodes(row)}); len(edits.Env)+len(edits.DeviceNodes) > 0 {
 				name := cdiName(row)
 				spec.Devices = append(spec.Devices, cdi.Device{Name: name, ContainerEdits: edits})

@@ -98,7 +98,8 @@ func (n *modelNode) start() {
 		n.t.Fatal(err)
 	}
 	n.claims, err = New(Config{
-		Node: node, Driver: driver, StateDir: n.dir, Boot: "boot", Managers: n.managers,
+		Pools: plainPools{},
+		Node:  node, Driver: driver, StateDir: n.dir, Boot: "boot", Managers: n.managers,
 		Store: n.rows, API: n.api, Events: n.api, Handover: n.handover, Log: log,
 	})
 	if err != nil {

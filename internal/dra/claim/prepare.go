@@ -18,6 +18,7 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
+	"github.com/weftnet/weft/internal/dra/permit"
 	"github.com/weftnet/weft/internal/dra/record"
 	"github.com/weftnet/weft/internal/host/journal"
 )
@@ -307,16 +308,14 @@ func (c *Claims) admit(body record.Claim) error {
 		reject := func(field, reason string, err error) {
 			errs = append(errs, &Error{Claim: nameOf(body), Request: d.Request, Device: d.Name, Field: field, Reason: reason, Err: err})
 		}
-		if field := vfioParameter(d.Config); field != "" {
-			if !c.cfg.Pools.Pool(d.Pool).AllowVFIO {
-				reject(field, "not allowed in pool "+d.Pool+"; an administrator must set allowVFIO on the pool", nil)
-			} else if err := unix.Access(c.cfg.CDIDir, unix.W_OK); err != nil {
-				reject(field, "the agent cannot write to the CDI directory "+c.cfg.CDIDir+" (networkDriver.cdiDir)", err)
-			}
+		pool := c.cfg.Pools.Pool(d.Pool)
+		pool.Name = d.Pool // it may no longer be configured
+		for _, r := range permit.InPool(pool, d.Config) {
+			reject(r.Parameter, r.Reason, nil)
 		}
-		for _, s := range device.VFSettings(d.Config, false) {
-			if s.Restricted && !c.cfg.Pools.Pool(d.Pool).AllowTrust {
-				reject(s.Name, "not allowed in pool "+d.Pool+"; an administrator must set allowTrust on the pool", nil)
+		if field := permit.VFIOParameter(d.Config); field != "" && pool.AllowVFIO {
+			if err := unix.Access(c.cfg.CDIDir, unix.W_OK); err != nil {
+				reject(field, "the agent cannot write to the CDI directory "+c.cfg.CDIDir+" (networkDriver.cdiDir)", err)
 			}
 		}
 		link, _ := device.LinkConfig(d.Config)
@@ -330,15 +329,4 @@ func (c *Claims) admit(body record.Claim) error {
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// vfioParameter returns the key of a parameter that needs the pool's allowVFIO, or "".
-func vfioParameter(config v2alpha1.DeviceConfig) string {
-	switch {
-	case config.Driver != "":
-		return "driver"
-	case config.VhostNet:
-		return "vhostNet"
-	}
-	return ""
 }

@@ -373,7 +373,8 @@ func (r *rig) open(t testing.TB) {
 	}
 	r.rows.OnDevices(device.SRIOV)(found)
 	r.Claims, err = New(Config{
-		Node: node, Driver: driver, StateDir: r.dir, Boot: r.boot,
+		Pools: plainPools{},
+		Node:  node, Driver: driver, StateDir: r.dir, Boot: r.boot,
 		Managers: map[device.ManagerType]device.Manager{device.SRIOV: r.hw},
 		Store:    r.rows, API: r.api, Events: r.api, Handover: r.hw, Log: log,
 	})
@@ -442,3 +443,8 @@ func stateDir(t testing.TB) string {
 	}
 	return t.TempDir()
 }
+
+// plainPools gives no pool a permission.
+type plainPools struct{}
+
+func (plainPools) Pool(name string) v2alpha1.DevicePool { return v2alpha1.DevicePool{Name: name} }

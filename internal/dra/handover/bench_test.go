@@ -67,7 +67,8 @@ func (r *real) hangPrepares(t testing.TB) {
 		Spec: v2alpha1.DummyConfig{Enabled: true, Count: prepares}, Kernel: kerneltest.NewHost(), Log: log,
 	})
 	claims, err := claim.New(claim.Config{
-		Node: "n1", Driver: driver, StateDir: t.TempDir(), Managers: map[device.ManagerType]device.Manager{device.Dummy: dummies},
+		Pools: plainPools{},
+		Node:  "n1", Driver: driver, StateDir: t.TempDir(), Managers: map[device.ManagerType]device.Manager{device.Dummy: dummies},
 		Store: r.store, API: api, Events: api, Handover: r.h, Log: log,
 	})
 	check(t, err)
@@ -254,3 +255,8 @@ func handleIn(b *testing.B, path string) *netlink.Handle {
 	b.Cleanup(h.Close)
 	return h
 }
+
+// plainPools gives no pool a permission.
+type plainPools struct{}
+
+func (plainPools) Pool(name string) v2alpha1.DevicePool { return v2alpha1.DevicePool{Name: name} }

@@ -13,6 +13,7 @@ import (
 type Preview struct {
 	Request
 
+	Index      int // as in Device
 	ClassKnown bool
 	// Own is set if the request is known to be for the network driver. Only then are the other fields set.
 	Own bool
@@ -31,9 +32,9 @@ func (c *Cluster) Previews(claim *Claim) (all []Preview) {
 	for _, d := range c.Devices(claim) {
 		configured[d.Request] = configured[d.Request] || d.Certain
 	}
-	for _, request := range claim.Requests {
+	for i, request := range claim.Requests {
 		for _, r := range request.alternatives() {
-			p := Preview{Request: r}
+			p := Preview{Request: r, Index: i}
 			_, p.ClassKnown = c.Classes[r.DeviceClassName]
 			for _, driver := range c.Drivers {
 				fromClass, fromClaim, certain := c.entries(claim, r, driver)

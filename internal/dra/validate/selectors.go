@@ -70,6 +70,16 @@ func (c *Cluster) pools(s selection) (all []v2alpha1.DevicePool) {
 	return all
 }
 
+// PoolNames returns the pools to which a request's selectors limit it, or nil if they may select any.
+func (c *Cluster) PoolNames(r Request) []string {
+	names := c.selection(r).pools
+	if slices.Contains(names, "") { // the attribute is used in another way than ==
+		return nil
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
 func isRDMAPool(p v2alpha1.DevicePool) bool {
 	return p.Filter != nil && slices.Equal(p.Filter.DeviceManagers, []string{"rdma"})
 }

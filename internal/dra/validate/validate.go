@@ -136,7 +136,7 @@ func (c *Cluster) Check(claim *Claim) (found []rule.Finding) {
 			named[name] = d
 		}
 	}
-	return slices.Concat(found, c.checkShared(claim), c.checkRDMAPresence(claim))
+	return slices.Concat(found, c.checkShared(claim), c.checkRDMAPresence(claim), c.checkRefusals(claim))
 }
 
 // entry checks one entry's parameters.

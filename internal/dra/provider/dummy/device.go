@@ -14,6 +14,7 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
+	"github.com/weftnet/weft/internal/dra/permit"
 )
 
 // maxName is the kernel's limit for the name of a link.
@@ -66,7 +67,7 @@ func (d Device) Merge(prepared device.Device) device.Device {
 
 // Check implements device.Device.
 func (d Device) Check(config v2alpha1.DeviceConfig) error {
-	return device.RejectVFParameters(d.IfName, config)
+	return permit.OnLink(d.IfName, config)
 }
 
 // restore decodes a device. Only the name is required to be present and well-typed.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
+	"github.com/weftnet/weft/internal/dra/permit"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/pci"
 )
@@ -73,5 +74,5 @@ func (d Device) Merge(device.Device) device.Device { return d }
 
 // Check implements device.Device.
 func (d Device) Check(config v2alpha1.DeviceConfig) error {
-	return device.RejectVFParameters(d.IfName, config)
+	return permit.OnLink(d.IfName, config)
 }

@@ -5,12 +5,12 @@ package rdma
 
 import (
 	"cmp"
-	"errors"
 
 	"k8s.io/dynamic-resource-allocation/deviceattribute"
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
+	"github.com/weftnet/weft/internal/dra/permit"
 	"github.com/weftnet/weft/internal/host/pci"
 )
 
@@ -80,9 +80,5 @@ func (d Device) Unavailable() string { return d.unavailable }
 
 // Check rejects every parameter.
 func (d Device) Check(config v2alpha1.DeviceConfig) error {
-	if config != (v2alpha1.DeviceConfig{}) {
-		return errors.New("a device of the manager rdma takes no parameters; " +
-			"limit the config entry to other requests, and get a link from a macvlan or ipvlan network")
-	}
-	return nil
+	return permit.OnRDMA(config)
 }

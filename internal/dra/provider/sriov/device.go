@@ -16,6 +16,7 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
+	"github.com/weftnet/weft/internal/dra/permit"
 	"github.com/weftnet/weft/internal/host/pci"
 )
 
@@ -142,10 +143,9 @@ func (d Device) Check(config v2alpha1.DeviceConfig) error {
 	switch {
 	case d.Driver == "":
 		return fmt.Errorf("VF %s has no driver; bind it to its network driver or to vfio-pci", d.Addr)
-	case isVFIO(d.Driver) && config.LinkParameter() != "":
-		return fmt.Errorf("%s: VF %s is bound to %s and has no network interface",
-			config.LinkParameter(), d.Addr, d.Driver)
-	case device.Linkless(d.Driver) && !isVFIO(d.Driver):
+	case isVFIO(d.Driver):
+		return permit.OnVFIO("VF "+string(d.Addr), d.Driver, config)
+	case device.Linkless(d.Driver):
 		return fmt.Errorf("VF %s is bound to unsupported driver %s; bind it to its network driver or to vfio-pci",
 			d.Addr, d.Driver)
 	}
