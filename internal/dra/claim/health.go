@@ -39,6 +39,8 @@ type health struct {
 type deviceHealth struct {
 	row   device.Allocation
 	fault string // why it cannot carry traffic
+	// partial is set if the fault affects only some traffic.
+	partial bool
 	// repaired is a fault that this check has ended.
 	repaired string
 	// noCarrier is when a check first saw the pod's link without carrier, and no other fault.
@@ -145,7 +147,7 @@ func (c *Claims) checkDevice(ctx context.Context, row device.Allocation, link de
 		}
 	}
 	switch {
-	case err != nil:
+	case err != nil && !errors.Is(err, device.ErrLargeFrames):
 		state.fault = err.Error()
 	case link.Err != nil:
 		state.fault = "its interface is missing from the pod: " + truncate(link.Err).Error()
@@ -154,13 +156,16 @@ func (c *Claims) checkDevice(ctx context.Context, row device.Allocation, link de
 		if time.Since(state.noCarrier) >= carrierGrace {
 			state.fault = "its interface has no carrier; check its cable and switch port"
 		}
+	case err != nil:
+		state.fault = err.Error()
+		state.partial = true
 	}
 	return state
 }
 
 // followNodes notes whether a working device has other nodes than before, as after a driver reload.
 func (d *deviceHealth) followNodes(before, now []string) {
-	if d.fault != "" {
+	if d.fault != "" && !d.partial {
 		d.nodes = before
 		return
 	}
@@ -179,11 +184,13 @@ func (c *Claims) managerFault(row device.Allocation) error {
 // event describes a change of health. text continues a sentence about the device.
 func (d *deviceHealth) event() (typ, reason, text string) {
 	switch {
-	case d.fault != "":
+	case d.fault != "" && !d.partial:
 		return corev1.EventTypeWarning, "DeviceUnhealthy", "cannot carry traffic: " + d.fault
 	case d.renumbered:
 		return corev1.EventTypeWarning, "DeviceRecovered", "now has the device nodes " + strings.Join(d.nodes, ", ") +
 			", but a running container keeps the old ones; restart the containers that list the claim"
+	case d.partial:
+		return corev1.EventTypeWarning, "DeviceUnhealthy", "cannot carry all traffic: " + d.fault
 	case d.repaired != "":
 		return corev1.EventTypeNormal, "DeviceRecovered", "works again after a repair: " + d.repaired
 	}

@@ -129,6 +129,19 @@ func TestPFThatIsDownIsReportedAndItsVFsAreWithheld(t *testing.T) {
 	}
 }
 
+func TestMTUAboveThePFsIsReportedOnConnectX(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newWatchedPod(t, `{"podIfName":"net1","mtu":9000,"linkState":"enable"}`) // healthy on another card
+		p.kernel.ChangeFunction(pf, func(f *pci.Function) { f.Driver = "mlx5_core" })
+		wait(checkInterval)
+		expectText(t, p.api.texts(), "cannot carry all traffic: PF ens1f0 drops large frames, because its MTU is 1500 and the claim's is 9000")
+		expectText(t, p.api.devices(p.claimed)[0].Conditions[0].Message, "ip link set ens1f0 mtu 9000")
+		p.kernel.ChangeLink(host(), "ens1f0", func(l *kernel.Link) { l.MTU = 9000 })
+		wait(checkInterval)
+		p.expectHealth("")
+	})
+}
+
 func TestLinkThatCannotReturnIsReportedOnceAndRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newWatchedPod(t, addressed)

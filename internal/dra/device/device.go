@@ -153,6 +153,9 @@ type Monitor interface {
 // ErrSettingLost marks a fault from Monitor.Health that Repairer.Repair can end.
 var ErrSettingLost = errors.New("has lost a setting")
 
+// ErrLargeFrames marks a fault from Monitor.Health with which smaller frames still pass.
+var ErrLargeFrames = errors.New("drops large frames")
+
 // Presence is the result of looking for a device's link in its running pod.
 type Presence struct {
 	Returned bool  // it had left the pod, and was moved in again

@@ -11,7 +11,6 @@ import (
 	"log/slog"
 	"net"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/weftnet/weft/internal/host/kernel"
@@ -27,8 +26,7 @@ type restorer interface {
 func Restore(k restorer, link kernel.Link, want kernel.LinkState, log *slog.Logger) error {
 	host := kernel.Namespace{}
 	_, err := k.Restore(host, link.Index, want)
-	// igbvf, iavf and ixgbevf each use a different code.
-	if errors.Is(err, syscall.EADDRNOTAVAIL) || errors.Is(err, syscall.EACCES) || errors.Is(err, syscall.EPERM) {
+	if rejectsMAC(err) {
 		// An administrator has set the VF's MAC on the PF; keep it.
 		log.Warn("cannot restore the VF's MAC address; keeping the current one", "device", link.PCI, "mac", want.MAC.String(), "error", err)
 		want.MAC = nil
@@ -57,16 +55,6 @@ func onlyClashes(err error) bool {
 		return onlyClashes(e.Unwrap())
 	}
 	return false
-}
-
-// Linkless reports whether a PCI driver creates no network interface. "" means unbound.
-func Linkless(driver string) bool {
-	switch d := strings.ReplaceAll(driver, "_", "-"); d {
-	case "", "uio-pci-generic", "igb-uio", "pci-stub":
-		return true
-	default:
-		return strings.Contains(d, "vfio")
-	}
 }
 
 // UsedOnHost describes how the host uses a link, or returns "".

@@ -4,8 +4,6 @@
 package device
 
 import (
-	"slices"
-
 	resourceapi "k8s.io/api/resource/v1"
 	"k8s.io/dynamic-resource-allocation/deviceattribute"
 
@@ -53,10 +51,4 @@ func CurrentRDMA(k RDMAReader, addr pci.Addr, saved pci.RDMADevice) pci.RDMADevi
 		saved.Nodes = now.Nodes
 	}
 	return saved
-}
-
-// OverwritesPermMAC reports whether a driver can make a link's current address its permanent one, as
-// Intel's VF drivers do at a reset.
-func OverwritesPermMAC(driver string) bool {
-	return slices.Contains([]string{"igbvf", "ixgbevf", "iavf"}, driver)
 }

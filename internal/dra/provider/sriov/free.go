@@ -39,7 +39,7 @@ func (m *Manager) Free(ctx context.Context, dev device.Device, config v2alpha1.D
 	if err != nil {
 		return fmt.Errorf("find VF %s: %w", d.Addr, err)
 	}
-	return m.restore(ctx, f, d, s, config)
+	return m.restore(ctx, f, d, s, s.withCheckedMAC(config))
 }
 
 func (m *Manager) restore(ctx context.Context, f pci.Function, d Device, s saved, config v2alpha1.DeviceConfig) (err error) {

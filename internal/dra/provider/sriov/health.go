@@ -38,10 +38,18 @@ func (m *Manager) Health(row device.Allocation) error {
 		return err
 	}
 	link, err := m.conf.Kernel.Link(kernel.Namespace{}, pf.Netdevs[0])
-	if err != nil || link.Up && row.Config.LinkState == "enable" { // its VFs still reach each other
+	if err != nil {
 		return nil //nolint:nilerr // the PF was just renamed
 	}
-	return checkPF(link)
+	forced := link.Up && row.Config.LinkState == "enable" // its VFs still reach each other
+	if err := checkPF(link); err != nil && !forced {
+		return err
+	}
+	if mtu := int(row.Config.MTU); mtu > link.MTU && device.PFLimitsMTU(pf.Driver) {
+		return fmt.Errorf("PF %s %w, because its MTU is %d and the claim's is %d; run: ip link set %s mtu %d",
+			link.Name, device.ErrLargeFrames, link.MTU, mtu, link.Name, mtu)
+	}
+	return nil
 }
 
 // checkVLAN fails if a VF has left its claim's VLAN. Other settings are not compared, because drivers round

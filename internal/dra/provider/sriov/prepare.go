@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"slices"
 	"time"
 
 	"github.com/weftnet/weft/api/v2alpha1"
@@ -34,6 +33,8 @@ type saved struct {
 	Driver string            `json:"driver,omitempty"` // Setup or a privileged pod may replace it
 	RDMA   pci.RDMADevice    `json:"rdma,omitzero"`
 	Tuning *device.Tuning    `json:"tuning,omitempty"`
+	// CheckedMAC is written to the PF for a claim that has spoofchk but no mac, if the PF's driver needs one.
+	CheckedMAC string `json:"checkedMAC,omitempty"`
 }
 
 func decode(dev device.Device, data device.Saved) (d Device, s saved, err error) {
@@ -68,6 +69,7 @@ func (m *Manager) Inspect(dev device.Device, config v2alpha1.DeviceConfig) (devi
 		m.unreserve(f.Addr)
 		return nil, err
 	}
+	s.CheckedMAC = m.checkedMAC(config, s)
 	return json.Marshal(s)
 }
 
@@ -151,7 +153,10 @@ func (m *Manager) Setup(ctx context.Context, dev device.Device, config v2alpha1.
 		return nil, err
 	}
 	m.keepOrigin(f.Addr, config, s)
-	if f, err = m.apply(ctx, f, config); err != nil {
+	if err := m.restoreCheckedMAC(f, s); err != nil { // an adopted claim's state can be older than the VF
+		return nil, err
+	}
+	if f, err = m.apply(ctx, f, device.VFSettings(s.withCheckedMAC(config), false), config.Driver); err != nil {
 		return nil, err
 	}
 	pf, err := m.conf.Kernel.Function(f.PF)
@@ -169,53 +174,17 @@ func (m *Manager) Setup(ctx context.Context, dev device.Device, config v2alpha1.
 	return prepared.Merge(d), nil
 }
 
-// apply configures a VF and returns its new state.
-func (m *Manager) apply(ctx context.Context, f pci.Function, config v2alpha1.DeviceConfig) (pci.Function, error) {
-	for _, setting := range device.VFSettings(config, false) {
+// apply writes settings, binds the VF if the claim names a driver, and returns its new state.
+func (m *Manager) apply(ctx context.Context, f pci.Function, settings []device.VFSetting, driver string) (pci.Function, error) {
+	for _, setting := range settings {
 		if err := m.setVF(ctx, f, setting.Write); err != nil {
 			return f, fmt.Errorf("%s: %w", setting.Name, err)
 		}
 	}
-	if config.Driver == "" || isVFIO(f.Driver) {
+	if driver == "" || isVFIO(f.Driver) {
 		return f, nil
 	}
 	return m.rebind(ctx, f.Addr, v2alpha1.DriverVFIO)
-}
-
-// Repair reapplies settings that were lost, for example when the VFs were recreated.
-// It reads each PF once and leaves intact VFs alone.
-func (m *Manager) Repair(ctx context.Context, rows []device.Allocation) error {
-	read := map[pci.Addr]map[int]kernel.VF{}
-	for _, row := range rows {
-		settings := device.VFSettings(row.Config, false)
-		if len(settings) == 0 && row.Config.Driver == "" {
-			continue
-		}
-		d, s, err := decode(row.PreparedDevice, row.Saved)
-		if err != nil {
-			return err
-		}
-		m.keepOrigin(d.Addr, row.Config, s)
-		f, err := m.function(d.Addr)
-		if err != nil {
-			return err
-		}
-		if len(settings) > 0 && read[f.PF] == nil {
-			if read[f.PF], err = m.conf.Kernel.VFs(f.PF); err != nil {
-				return fmt.Errorf("check the settings of VF %s: %w", f.Addr, err)
-			}
-		}
-		vf := read[f.PF][f.VFID]
-		lost := slices.ContainsFunc(settings, func(s device.VFSetting) bool { return !s.Equal(vf, s.Write) })
-		if !lost && (row.Config.Driver == "" || isVFIO(f.Driver)) {
-			continue
-		}
-		if _, err := m.apply(ctx, f, row.Config); err != nil {
-			return err
-		}
-		m.conf.Log.WarnContext(ctx, "reapplied a VF's lost settings", "device", f.Addr, "pf", f.PF, "vlan", row.Config.VLAN, "found", vf.VLAN)
-	}
-	return nil
 }
 
 // function reads a VF that must exist.

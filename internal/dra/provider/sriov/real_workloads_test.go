@@ -53,6 +53,7 @@ func TestRealWorkloads(t *testing.T) {
 	t.Run("settings", r.settings)
 	t.Run("VFIO", r.vfio)
 	t.Run("soft-RoCE", r.softRoCE)
+	t.Run("trusted MAC", r.trustedMAC) // last, because igb treats the restored MAC as the administrator's
 }
 
 func (r realVF) link(t *testing.T) (link kernel.Link) {
@@ -130,6 +131,33 @@ func (r realVF) adoptedMAC(t *testing.T) {
 	r.free(t, v2alpha1.DeviceConfig{}, nil)
 	if cmp.Equal(r.link(t).MAC, pods) {
 		t.Error("the VF still has the pod's MAC")
+	}
+}
+
+// The MAC that a trusted VF chooses survives the repair of its VLAN, but not the release.
+func (r realVF) trustedMAC(t *testing.T) {
+	read := func() kernel.VF {
+		vf, err := r.kernel.VF(r.dev.pf, r.dev.VFID)
+		noError(t, err)
+		return vf
+	}
+	before := r.link(t)
+	config := v2alpha1.DeviceConfig{MAC: claimedMAC, VLAN: 5, Trust: v2alpha1.On}
+	saved, err := r.Inspect(r.dev, config)
+	noError(t, err)
+	dev, err := r.Setup(t.Context(), r.dev, config, saved)
+	noError(t, err)
+	eventually.NoError(t, "the VF to change its MAC", func() error {
+		return r.kernel.Configure(kernel.Namespace{}, before.Index, kernel.LinkConfig{MAC: chosenMAC})
+	})
+	noError(t, r.kernel.SetVF(r.dev.pf, r.dev.VFID, kernel.VFChange{VLAN: new(0)}))
+	noError(t, r.Repair(t.Context(), []device.Allocation{{PreparedDevice: dev, Config: config, Saved: saved}}))
+	if vf := read(); !cmp.Equal(vf.MAC, chosenMAC) || vf.VLAN != 5 {
+		t.Errorf("the repaired VF is %+v, want the MAC %s and the VLAN 5", vf, chosenMAC)
+	}
+	r.free(t, config, saved)
+	if got := r.link(t).MAC; !cmp.Equal(got, before.MAC) || cmp.Equal(read().MAC, chosenMAC) {
+		t.Errorf("the released VF has the MAC %s, and %s on its PF; want %s", got, read().MAC, before.MAC)
 	}
 }
 

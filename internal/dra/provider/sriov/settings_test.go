@@ -60,8 +60,16 @@ func TestEverySettingIsAppliedRepairedAndRestored(t *testing.T) {
 		if s.Equal(before, s.Write) || !s.Equal(prepared, s.Write) {
 			t.Errorf("want %s to be set only after Setup; the VF was %+v and is %+v", s.Name, before, prepared)
 		}
-		noError(t, r.kernel.SetVF(pf0, id, s.Read(before)))
+		loss := s.Read(before)
+		if loss.MAC != nil {
+			clear(loss.MAC) // a trusted VF may have any other
+		}
+		noError(t, r.kernel.SetVF(pf0, id, loss))
+		calls := len(r.kernel.Calls())
 		noError(t, r.Repair(t.Context(), []device.Allocation{{PreparedDevice: dev, Config: config, Saved: saved}}))
+		if writes := r.kernel.Calls()[calls:]; len(writes) != 1 {
+			t.Errorf("the repair of %s made the calls %q, want one", s.Name, writes)
+		}
 		if diff := cmp.Diff(prepared, read()); diff != "" {
 			t.Errorf("VF after it lost %s and was repaired (-want +got):\n%s", s.Name, diff)
 		}
