@@ -93,6 +93,8 @@ func TestScripts(t *testing.T) {
 						server.Inject(kubetest.Fault{Resource: "subjectaccessreviews", Body: `{"status": {"allowed": false}}`})
 					case "-no-nads":
 						server.Inject(kubetest.Fault{Resource: "network-attachment-definitions", Status: 403})
+					case "-no-slices":
+						server.Inject(kubetest.Fault{Resource: "resourceslices", Status: 403})
 					case "-no-crds":
 						for _, resource := range []string{"ciliumnodes", "virtualmachineinstances", "resourceclaims", "addressleases"} {
 							server.Withhold(resource, true)

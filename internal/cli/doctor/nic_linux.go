@@ -24,6 +24,8 @@ import (
 type NIC struct {
 	Kernel        string   `json:"kernel"`
 	Interface     string   `json:"interface"`
+	State         string   `json:"state"` // up, down or no-carrier
+	MTU           int      `json:"mtu"`
 	PCIAddress    string   `json:"pciAddress"`
 	Vendor        string   `json:"vendor"`
 	Device        string   `json:"device"`
@@ -74,7 +76,7 @@ func DescribeNIC(host nicReader, sysfs, name string) (*NIC, error) {
 		return nil, fmt.Errorf("interface %s is not a PCI device (kind %q); name a physical NIC", name, link.Kind)
 	}
 	functions, err := host.Functions()
-	n := &NIC{Interface: link.Name, PCIAddress: string(link.PCI), Kernel: release(), VFs: []NICVF{}, Problems: []string{}}
+	n := &NIC{Interface: link.Name, State: linkState(link), MTU: link.MTU, PCIAddress: string(link.PCI), Kernel: release(), VFs: []NICVF{}, Problems: []string{}}
 	n.problem(err)
 	i := slices.IndexFunc(functions, func(f pci.Function) bool { return f.Addr == link.PCI })
 	if i < 0 {
@@ -89,6 +91,16 @@ func DescribeNIC(host nicReader, sysfs, name string) (*NIC, error) {
 	}
 	slices.SortFunc(n.VFs, func(a, b NICVF) int { return a.ID - b.ID })
 	return n, nil
+}
+
+func linkState(link kernel.Link) string {
+	switch {
+	case !link.Up:
+		return "down"
+	case !link.Running:
+		return "no-carrier"
+	}
+	return "up"
 }
 
 func (n *NIC) problem(err error) {
@@ -158,6 +170,8 @@ func (n *NIC) WriteTable(w io.Writer) error {
 	p.Table([][]string{
 		{"kernel:", n.Kernel},
 		{"interface:", n.Interface},
+		{"state:", n.State},
+		{"MTU:", fmt.Sprint(n.MTU)},
 		{"PCI address:", n.PCIAddress + " (" + n.Vendor + ":" + n.Device + ")"},
 		{"driver:", n.Driver + " " + n.DriverVersion},
 		{"switch mode:", n.SwitchMode},

@@ -60,7 +60,7 @@ func TestDescribeNIC(t *testing.T) {
 	}
 	want := &doctor.NIC{
 		Interface: "ens1f0", PCIAddress: "0000:03:00.0", Driver: functionOf(t, c).Driver, DriverVersion: "5.6.0-k", SwitchMode: "unknown", IOMMU: true,
-		TotalVFs: 8, NumVFs: 2, Problems: []string{}, VFs: []doctor.NICVF{
+		State: "up", MTU: 1500, TotalVFs: 8, NumVFs: 2, Problems: []string{}, VFs: []doctor.NICVF{
 			{ID: 0, PCIAddress: "0000:03:10.0", Interface: "ens1f0v0", IOMMUGroup: "17"}, {ID: 1, PCIAddress: "0000:03:10.2", Interface: "ens1f0v1", VLAN: 7, QoS: 3},
 		},
 	}
@@ -114,5 +114,16 @@ func TestDescribeNICErrors(t *testing.T) {
 	vf, err := doctor.DescribeNIC(c, t.TempDir(), "ens1f0v1")
 	if err != nil || vf.PF != "0000:03:00.0" {
 		t.Errorf("a virtual function: %+v, %v", vf, err)
+	}
+}
+
+func TestNICShowsWhyItsLinkDoesNotWork(t *testing.T) {
+	for up, want := range map[bool]string{true: "no-carrier", false: "down"} {
+		c := newFakeNIC(t)
+		c.SetCarrier("ens1f0", false)
+		c.ChangeLink(kernel.Namespace{}, "ens1f0", func(l *kernel.Link) { l.Up = up })
+		if n, err := doctor.DescribeNIC(c, t.TempDir(), "ens1f0"); err != nil || n.State != want {
+			t.Errorf("got %+v, %v; want the state %s", n, err, want)
+		}
 	}
 }

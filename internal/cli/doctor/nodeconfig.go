@@ -10,6 +10,7 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/cli/explain"
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/kube/rest"
@@ -48,16 +49,49 @@ func (r *Report) nodeConfig(ctx context.Context, name string, api *rest.Client) 
 			Name: config.Name, Created: config.CreationTimestamp.Time, Selector: config.Spec.NodeSelector, Invalid: config.Spec.Validate(),
 		})
 	}
-	exists, owner := false, ""
+	var config get.NodeConfig
 	for _, o := range own {
-		by := get.ConfigOwner(o)
-		table.SetOwner(o.Meta.Name, by)
+		table.SetOwner(o.Meta.Name, get.ConfigOwner(o))
 		if o.Meta.Name == name {
-			exists, owner = true, by
+			config = get.ParseConfig(o)
 		}
 	}
-	if len(configs) > 0 || exists {
-		r.decision(table, table.Node(name), exists, owner)
+	if exists := config.Node != ""; len(configs) > 0 || exists {
+		r.decision(table, table.Node(name), exists, config.Cluster)
+	}
+	if config.Problem != "" {
+		r.warnNotReady(config)
+	}
+}
+
+func (r *Report) warnNotReady(c get.NodeConfig) {
+	r.addAt(ResultWarn, "devices", "node configuration "+c.Node, "", "is not ready: "+output.OneLine(c.Problem), explain.CorrectNodeConfig)
+}
+
+// checkNodeConfigs warns about the node configurations whose devices may be missing.
+func (d *clusterDoctor) checkNodeConfigs(configs []rest.Object) {
+	nodes := map[string]bool{}
+	for _, n := range d.nodes {
+		nodes[n.Name] = true
+	}
+	var nodeless []string
+	notReady := 0
+	for _, o := range configs {
+		switch c := get.ParseConfig(o); {
+		case !nodes[c.Node]:
+			nodeless = append(nodeless, c.Node)
+		case c.Problem != "":
+			notReady++
+			if notReady <= maxPerRule {
+				d.warnNotReady(c)
+			}
+		}
+	}
+	if notReady > maxPerRule {
+		d.info("devices", "%d node configurations are not ready; weft get configs lists all", notReady)
+	}
+	if len(nodeless) > 0 {
+		d.add(ResultWarn, "devices", "these node configurations have the name of no node: "+output.Some(nodeless), "name each after its node, or delete it")
 	}
 }
 

@@ -40,22 +40,20 @@ func (d *clusterDoctor) listForLint(ctx context.Context, objects *lint.Objects) 
 		objects.Services = annotated(list("Services on secondary networks", rest.NewResource("Service", "v1", "services")), service.SelectorAnnotation)
 		objects.IPAMClaims = annotated(list("IPAMClaims", rest.NewResource("IPAMClaim", "k8s.cni.cncf.io/v1alpha1", "ipamclaims")), ipam.ClaimAnnotation)
 	}
-	const (
-		version    = "resource.k8s.io/v1"
-		parameters = "the driver's parameters in "
-	)
+	const parameters = "the driver's parameters in "
 	// Without a node configuration, parameters under the driver's name are not for Weft.
 	objects.NodeConfigs = list(parameters+"claims", rest.NodeConfigs())
 	if len(objects.NodeConfigs) > 0 {
 		objects.Claims = list(parameters+"ResourceClaims", rest.ResourceClaims())
-		objects.Templates = list(parameters+"ResourceClaimTemplates", rest.NewResource("ResourceClaimTemplate", version, "resourceclaimtemplates"))
-		objects.Classes = list(parameters+"DeviceClasses", rest.NewResource("DeviceClass", version, "deviceclasses"))
+		objects.Templates = list(parameters+"ResourceClaimTemplates", rest.ResourceClaimTemplates())
+		objects.Classes = list(parameters+"DeviceClasses", rest.DeviceClasses())
 	}
 }
 
 // lintObjects reports what weft lint would say about the cluster's networks, pods, Services and claims.
 func (d *clusterDoctor) lintObjects(ctx context.Context, objects lint.Objects) {
 	d.listForLint(ctx, &objects)
+	d.checkNodeConfigs(objects.NodeConfigs)
 	report := lint.LintCluster(ctx, objects)
 	d.invalid = map[string]bool{}
 	count := map[rule.ID]int{}

@@ -6,6 +6,9 @@ package doctor
 import (
 	"testing"
 
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"github.com/weftnet/weft/internal/cli/lint"
 )
 
@@ -28,7 +31,31 @@ func TestServicesSelectorsAndIPAMClaimsAreLinted(t *testing.T) {
 		},
 	}
 	d := &clusterDoctor{Report: newReport(), api: serveAPI(t, func(plural, _ string) ([]string, error) { return objects[plural], nil }, allowAll)}
+	d.nodes = []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "n1"}}}
 	d.listNetworks(t.Context())
 	d.lintObjects(t.Context(), lint.Objects{NADs: d.nads})
 	expect(t, d.Report, "warn devices: [rdma-presence-test]", "warn ipam: [unusable-ipam-claim]", "warn services: [unverified-service-address]")
+}
+
+func TestNodeConfigurationsWithoutDevicesAreWarnings(t *testing.T) {
+	config := func(node, ready string) string {
+		return `{"metadata":{"name":"` + node + `"},"spec":{},"status":{"conditions":[{"type":"Ready","status":"` + ready + `","message":"PF of ` + node + `"}]}}`
+	}
+	objects := map[string][]string{
+		"nodes":                          {`{"metadata":{"name":"n1"}}`, `{"metadata":{"name":"n2"}}`},
+		"ciliumnetworkdrivernodeconfigs": {config("n1", "False"), config("n2", "True"), config("gone", "True")},
+	}
+	api := serveAPI(t, func(plural, _ string) ([]string, error) { return objects[plural], nil }, allowAll)
+	d, err := newClusterDoctor(t.Context(), api, newReport())
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.lintObjects(t.Context(), lint.Objects{})
+	const notReady = "warn devices: is not ready: PF of n1"
+	expect(t, d.Report, notReady, "warn devices: the name of no node: gone")
+	for node, want := range map[string][]string{"n1": {notReady}, "n2": nil} {
+		r := newReport()
+		r.nodeConfig(t.Context(), node, api)
+		expect(t, r, want...)
+	}
 }

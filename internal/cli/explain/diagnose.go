@@ -103,7 +103,7 @@ type examination struct {
 }
 
 // examine finds out whether a pod that was read from the API server has its networks.
-func examine(ctx context.Context, api rest.Finder, object rest.Object) (*examination, error) {
+func examine(ctx context.Context, api *rest.Client, object rest.Object) (*examination, error) {
 	pod := &corev1.Pod{}
 	if err := json.Unmarshal(object.Raw, pod); err != nil {
 		return nil, fmt.Errorf("decode pod %s: %w", object.Meta.Name, err)
@@ -121,6 +121,7 @@ func examine(ctx context.Context, api rest.Finder, object rest.Object) (*examina
 		if c := cluster.PodCondition(pod, corev1.PodScheduled); c.Status == corev1.ConditionFalse {
 			ex.Failure = notScheduled(pod, c.Message)
 		}
+		ex.checkPendingClaims(ctx, api)
 	case !podsandbox.Exists(pod):
 		ex.State = waiting
 		ex.Failure = ex.lastFailure(sandboxReasons...)

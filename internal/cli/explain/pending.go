@@ -18,7 +18,7 @@ import (
 func notScheduled(pod *corev1.Pod, message string) *Failure {
 	f := &Failure{
 		Cause: cause.NotScheduled, Message: message,
-		Remedy: "fix the cause that the scheduler reports; for claims, weft get devices shows which devices are free",
+		Remedy: "fix the cause that the scheduler reports; for claims, weft get devices shows which devices are free, and weft get configs why others are missing",
 	}
 	labels := hostLinkLabels(pod)
 	if !strings.Contains(message, "affinity") || len(labels) == 0 {

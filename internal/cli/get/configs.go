@@ -36,6 +36,8 @@ type NodeConfig struct {
 	// Cluster names the owning cluster configuration, if any.
 	Cluster string `json:"cluster,omitempty"`
 	Problem string `json:"problem,omitempty"`
+
+	Spec v2alpha1.CiliumNetworkDriverNodeConfigSpec `json:"-"`
 }
 
 // Configs lists the nodes' configurations of the network driver.
@@ -46,17 +48,21 @@ func Configs(ctx context.Context, api lister) (*ConfigList, error) {
 	}
 	list := &ConfigList{Configs: []NodeConfig{}, Unseen: []string{}}
 	for _, o := range objects {
-		var c v2alpha1.CiliumNetworkDriverNodeConfig
-		if err := json.Unmarshal(o.Raw, &c); err != nil {
-			problem := fmt.Sprintf("cannot be read: %v", err)
-			list.Configs = append(list.Configs, NodeConfig{Node: o.Meta.Name, Pools: []string{}, Managers: []string{}, Problem: problem})
-			continue
-		}
-		n := nodeConfig(&c)
-		n.Cluster = ConfigOwner(o)
-		list.Configs = append(list.Configs, n)
+		list.Configs = append(list.Configs, ParseConfig(o))
 	}
 	return list, nil
+}
+
+// ParseConfig summarizes a node configuration.
+func ParseConfig(o rest.Object) NodeConfig {
+	var c v2alpha1.CiliumNetworkDriverNodeConfig
+	if err := json.Unmarshal(o.Raw, &c); err != nil {
+		return NodeConfig{Node: o.Meta.Name, Pools: []string{}, Managers: []string{}, Cluster: ConfigOwner(o), Problem: fmt.Sprintf("cannot be read: %v", err)}
+	}
+	n := nodeConfig(&c)
+	n.Cluster = ConfigOwner(o)
+	n.Spec = c.Spec
+	return n
 }
 
 func enabledManagers(m *v2alpha1.DeviceManagerConfigs) []string {

@@ -137,22 +137,33 @@ type AllocatedDevice struct {
 // deviceKey identifies a device within the cluster.
 func deviceKey(driver, pool, name string) string { return driver + "\x00" + pool + "\x00" + name }
 
-// ListDevices lists the network driver's published devices. The driver's name is configurable, so it
-// recognises them by their pool and deviceManager attributes.
+// ListDevices lists the network driver's published devices.
 func ListDevices(ctx context.Context, finder rest.Finder, req Request) (output.Result, error) {
-	api := Request{Labels: req.Labels, Fields: req.Fields}.Select(finder, rest.ResourceSlices()) // the selectors apply to the slices
-	slicesOf, err := api.List(ctx, rest.ResourceSlices(), "")
+	list, err := Devices(ctx, Request{Labels: req.Labels, Fields: req.Fields}.Select(finder, rest.ResourceSlices())) // the selectors apply to the slices
 	if err != nil {
 		return output.Result{}, err
 	}
+	names := Keep(req, &list.Devices, func(item OfferedDevice) string { return item.Name })
+	return output.Result{Value: list, Table: list.WriteTable, Names: names, Notes: list.Unseen}, nil
+}
+
+// Devices returns the published devices with their claims. The driver's name is configurable, so it
+// recognises them by their pool and deviceManager attributes.
+func Devices(ctx context.Context, api lister) (*DeviceList, error) {
+	slicesOf, err := api.List(ctx, rest.ResourceSlices(), "")
+	if err != nil {
+		return nil, err
+	}
 	claims, err := api.List(ctx, rest.ResourceClaims(), "")
 	if err != nil {
-		return output.Result{}, err
+		return nil, err
 	}
 	taken := map[string]string{}
 	for _, o := range claims {
 		for _, r := range results(o) {
-			taken[deviceKey(r.Driver, r.Pool, r.Device)] = o.Meta.Namespace + "/" + o.Meta.Name
+			if !r.AdminAccess { // which leaves the device free
+				taken[deviceKey(r.Driver, r.Pool, r.Device)] = o.Meta.Namespace + "/" + o.Meta.Name
+			}
 		}
 	}
 	list := &DeviceList{Devices: []OfferedDevice{}, Unseen: []string{"unpublished devices (run this command on the node)"}}
@@ -182,8 +193,7 @@ func ListDevices(ctx context.Context, finder rest.Finder, req Request) (output.R
 	slices.SortFunc(list.Devices, func(a, b OfferedDevice) int {
 		return cmp.Or(cmp.Compare(a.Node, b.Node), cmp.Compare(a.Pool, b.Pool), cmp.Compare(a.Name, b.Name))
 	})
-	names := Keep(req, &list.Devices, func(item OfferedDevice) string { return item.Name })
-	return output.Result{Value: list, Table: list.WriteTable, Names: names, Notes: list.Unseen}, nil
+	return list, nil
 }
 
 func attribute(d devices.Device, name string) string {

@@ -96,6 +96,8 @@ func plural(kind string) string {
 		return "network-attachment-definitions"
 	case "MultiNetworkPolicy":
 		return "multi-networkpolicies"
+	case "DeviceClass":
+		return "deviceclasses"
 	default:
 		return strings.ToLower(kind) + "s"
 	}

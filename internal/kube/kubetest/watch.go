@@ -195,7 +195,7 @@ func apiVersion(resource string) string {
 	switch {
 	case strings.HasPrefix(resource, "network-attachment-"):
 		return "k8s.cni.cncf.io/v1"
-	case strings.HasPrefix(resource, "resource"):
+	case strings.HasPrefix(resource, "resource"), resource == "deviceclasses":
 		return "resource.k8s.io/v1"
 	case strings.HasPrefix(resource, "ciliumnetworkdriver"):
 		return "cilium.io/v2alpha1"

@@ -62,6 +62,16 @@ func ResourceClaims() Resource {
 	return NewResource("ResourceClaim", "resource.k8s.io/v1", "resourceclaims")
 }
 
+// ResourceClaimTemplates give each pod its own claim.
+func ResourceClaimTemplates() Resource {
+	return NewResource("ResourceClaimTemplate", "resource.k8s.io/v1", "resourceclaimtemplates")
+}
+
+// DeviceClasses select devices for claims; they have no namespace.
+func DeviceClasses() Resource {
+	return NewResource("DeviceClass", "resource.k8s.io/v1", "deviceclasses")
+}
+
 // ResourceSlices are the devices that drivers offer; they have no namespace.
 func ResourceSlices() Resource {
 	return NewResource("ResourceSlice", "resource.k8s.io/v1", "resourceslices")
