@@ -25,7 +25,7 @@ const guestMAC = "02:00:00:00:60:01"
 func (r *ipamRig) virtualMachine() {
 	r.onNodes("ip link add br1 up type bridge && ip link set data master br1")
 	defer r.onNodes("ip link delete br1")
-	r.follow("Virtual machines")
+	r.nad("vms", `{"cniVersion":"1.0.0","name":"vms","type":"bridge","bridge":"br1","ipam":{"type":"weft-ipam","range":"192.168.60.0/24"}}`)
 	r.create("peer", "vms", r.on(1))
 	r.create("guest", "", r.on(0))
 	r.launch("source", 0)

@@ -66,15 +66,38 @@ func TestIPAMZones(t *testing.T) {
 	r.knownAddresses()
 }
 
-// knownAddresses follows the guide's section on claims that are made beforehand.
+// knownAddresses follows the guide's section on claims that are made beforehand, and swaps two addresses.
 func (r *zoneRig) knownAddresses() {
-	r.nad("data", `{"cniVersion":"1.0.0","type":"macvlan","master":"data","ipam":{"type":"weft-ipam","sticky":true,"range":"192.168.50.0/24"}}`)
 	r.follow("A known address for each ordinal")
-	r.awaitHolders([]string{"192.168.50.100"}, noHolder)
-	r.follow("StatefulSets")
-	r.wantIPs(r.get("db-0"), []string{"192.168.50.100"})
-	r.kubectl("delete", "statefulset/db", "--cascade=foreground")
-	r.awaitHolders([]string{"192.168.50.100"}, noLease)
+	chosen := []string{"192.168.50.10"}
+	r.awaitHolders(chosen, noHolder)
+	lab.Apply(r.t, `apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: dns}
+spec:
+  replicas: 2
+  selector: {matchLabels: {app: dns}}
+  template:
+    metadata: {labels: {app: dns}, annotations: {k8s.v1.cni.cncf.io/networks: fixed}}
+    spec:
+      terminationGracePeriodSeconds: 1
+      containers: [{name: main, image: "`+image.BusyboxName+`", command: [sleep, "86400"]}]
+`, "--namespace="+r.ns)
+	r.command("kubectl rollout status statefulset/dns")
+	r.wantIPs(r.get("dns-0"), chosen)
+	picked := r.ips(r.get("dns-1"))
+
+	r.kubectl("annotate", "ipamclaim/dns-0.net1", "--overwrite", "weftnet.github.io/ips="+picked[0])
+	r.kubectl("annotate", "ipamclaim/dns-1.net1", "--overwrite", "weftnet.github.io/ips="+chosen[0])
+	r.kubectl("delete", "pod", "dns-0", "dns-1")
+	r.awaitHolders(picked, "dns-0")
+	r.awaitHolders(chosen, "dns-1")
+	r.wantIPs(r.running("dns-0"), picked)
+	r.wantIPs(r.running("dns-1"), chosen)
+	r.ping(r.get("dns-0"), chosen)
+
+	r.kubectl("delete", "statefulset/dns", "--cascade=foreground")
+	r.awaitHolders(append(chosen, picked...), noLease)
 }
 
 type zoneRig struct{ *ipamRig }
