@@ -1,8 +1,10 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package permit decides which claim parameters a pool and a kind of device accept. It needs no node, so Prepare
-// and package validate both call it.
+// Package permit decides which claim parameters a pool and a kind of device accept.
+//
+// It needs no node, so Prepare and package validate both call it, and lint objects to exactly what the agent
+// would. Checks that read a device, such as its MTU limits or IOMMU group, are in the device managers.
 package permit
 
 import (
