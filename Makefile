@@ -213,22 +213,25 @@ e2e-api: ## run the tests that need a real API server
 e2e-install: ## build, push, install, upgrade and remove Weft as the manual says (HELM3=path of Helm 3)
 	cd $(LAB) && $(TEST) $(E2E) -timeout 2h ./install/...
 
+# $(call needing,A|B,C) names the scenarios that start with needs(t, …), and state A or B but not C.
+needing = $(shell awk -F '[ ()]' '/^\tneeds.t, .*($1)/ && !/$(or $2,^$$)/ {printf "%s%s", bar, name; bar = "|"} {name = $$2}' $(LAB)/e2e/*_test.go)
+
 # Scenarios that only e2e-full runs.
-LONG := TestTutorial|TestGuides|TestExamples|TestDeviceExamples|TestChaos|TestDiagnosis|TestCilium|TestKubeVirt|TestUnlikeNodes|TestServices|TestPolicy|TestPrimaryNetwork|TestClaimAddresses|TestIPAM|TestIPAMEdits|TestIPAMZones|TestLostLeasedInterface|TestLostBondAndVLAN|TestLaptop|TestUpgrade|TestOrphan|TestTwoMachines|TestWorkloadClaims|TestSharedRDMA|TestMigrationThinMultus|TestMigrationThinDaemonSet|TestMigrationThickMultus|TestAppArmor|TestHelmRemoval|TestWhereaboutsTakeover|TestObservedAddresses|TestMigrationHalfway|TestMigrationForCRIO|TestMigrationThenUpgrade|TestLANFaults|TestLANGuide|TestLANGuideVLAN|TestClaimedVFForVM|TestRestore
+LONG = $(call needing,muchTime|twoNodes|vmNode)
 
 .PHONY: e2e
 e2e: e2e-node e2e-machine ## run the scenarios with real pods on real nodes (NODES=1)
 
 .PHONY: e2e-node
 e2e-node: ## run the scenarios on a node made of namespaces (TESTS='Status|HotPlug': some of them)
-	cd $(LAB) && $(TEST) $(E2E) $(call select,.*,TestMachine|$(LONG)) ./e2e/...
+	cd $(LAB) && $(TEST) $(E2E) $(call select,.*,$(LONG)) ./e2e/...
 
 .PHONY: e2e-machine
 e2e-machine: ## run the scenarios on a VM node with an emulated SR-IOV NIC
 	cd $(LAB) && $(TEST) $(E2E) -run '^TestMachine$$' ./e2e/...
 
-# Scenarios that emulate a VM as a node. TestDeviceExamples and TestLANGuideVLAN do too, but need two nodes.
-EMULATED := TestMachine|TestTwoMachines|TestWorkloadClaims|TestSharedRDMA|TestAppArmor|TestCilium|TestLostBondAndVLAN|TestKubeVirt|TestUpgrade|TestClaimedVFForVM
+# Scenarios that emulate a VM as a node, except those that run with two nodes.
+EMULATED = $(call needing,vmNode,twoNodes)
 
 # The parts are independent, so each runs alone and make -k continues after a failure.
 FULL := $(addprefix e2e-full-,nodes machines two-nodes containerd api kubevirt istio)
@@ -246,7 +249,7 @@ e2e-full-machines:
 	cd $(LAB) && WEFT_E2E_FULL=1 $(TEST) $(E2E) $(call select,$(EMULATED),) ./e2e/...
 
 e2e-full-two-nodes:
-	cd $(LAB) && NODES=2 $(TEST) $(E2E) -run '^Test(PodsOfAllNodes|Diagnosis|IPAM|IPAMEdits|IPAMZones|LostLeasedInterface|Policy|UnlikeNodes|Tutorial|Guides|Examples|DeviceExamples|MigrationThickMultus|MigrationThinDaemonSet|MigrationHalfway|MigrationForCRIO|LANFaults|LANGuide|LANGuideVLAN|Restore)$$' ./e2e/...
+	cd $(LAB) && NODES=2 $(TEST) $(E2E) $(call select,$(call needing,twoNodes|anyNodes),) ./e2e/...
 
 e2e-full-containerd:
 	cd $(LAB) && CONTAINERD_VERSION=1.7 $(TEST) $(E2E) -run '^Test(ContainerdVersion|Connectivity|Status|Addresses|HotPlug|NetworkDriver)$$' ./e2e/...

@@ -31,6 +31,7 @@ const confineAgent = observeVMIs + `
 // Under the runtime's default AppArmor profile the agent attaches pods, but cannot create VFs,
 // hot-plug or reach libvirt. With the shipped manifests it does all of that and removes orphans.
 func TestAppArmor(t *testing.T) {
+	needs(t, vmNode)
 	base := newRig(t)
 	base.servesVMIs()
 	lab.InstallCRDs(t)

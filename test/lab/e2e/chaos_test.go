@@ -58,6 +58,7 @@ type chaos struct {
 
 // TestChaos applies random operations of an administrator, and audits the kernel after each step.
 func TestChaos(t *testing.T) {
+	needs(t, muchTime)
 	c := &chaos{
 		rig: newRig(t), random: rand.New(rand.NewPCG(*chaosSeed, 0)), old: *chaosUpgrade,
 		decks: map[string][]chaosOperation{},

@@ -24,6 +24,7 @@ spec: {podSelector: {matchLabels: {serves: web}}, policyTypes: [Ingress]}
 // A node whose primary network is Cilium joins under a pending pod. The pod gets both networks, and
 // Cilium's Services and network policy work on eth0 without affecting net1.
 func TestCilium(t *testing.T) {
+	needs(t, vmNode)
 	const name = "cilium-node"
 	r := newRig(t)
 	r.withStartupTaint()

@@ -25,6 +25,7 @@ type diagnosisRig struct {
 
 // Each cause is injected with real plugins, named by explain pod, and ended by the remedy that it prints.
 func TestDiagnosis(t *testing.T) {
+	needs(t, twoNodes)
 	r := &diagnosisRig{ipamRig: newIPAMRig(t)}
 	r.other = r.otherNamespace()
 	r.helm("upgrade", "--reuse-values", "--set=ipam.enabled=true")

@@ -19,6 +19,7 @@ const installChart = "helm install weft deploy/helm/weft -n kube-system --wait -
 
 // The examples in examples/cluster that need no device carry traffic as written.
 func TestExamples(t *testing.T) {
+	needs(t, twoNodes)
 	r := newManualRig(t, "eth1")
 	r.run(installChart + "ipam.enabled=true,services.enabled=true,dhcpDaemon.enabled=true")
 	r.statefulSetExample()
@@ -61,6 +62,7 @@ func (r *manualRig) homeLANExample() {
 
 // The SR-IOV and DPDK examples carry traffic as written, on a VM node.
 func TestDeviceExamples(t *testing.T) {
+	needs(t, twoNodes, vmNode)
 	r := newManualRig(t, "eth1")
 	r.pullTestpmd()
 	r.run(installChart + "networkDriver.enabled=true,ipam.enabled=true")

@@ -19,6 +19,7 @@ import (
 
 // The guides that no other scenario follows work as written, one after another on one cluster.
 func TestGuides(t *testing.T) {
+	needs(t, twoNodes)
 	r := newManualRig(t, "eth1")
 	r.run("helm " + strings.Join(lab.Documented(t, "install.md", "helm install"), " "))
 	r.run(r.block("ipam.md", "helm upgrade"))

@@ -13,6 +13,7 @@ import (
 
 // TestHelmRemoval runs the Helm commands of the pages on installation, upgrade and removal.
 func TestHelmRemoval(t *testing.T) {
+	needs(t, muchTime)
 	r := newRig(t)
 	r.bridgeNAD("bridge", "helm1", "10.92.0.0/24")
 	page := "install.md"

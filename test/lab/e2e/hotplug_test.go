@@ -113,6 +113,7 @@ func (r *rig) launcherNetworks(networks ...string) string {
 // The agent removes the record and lease of a sandbox that never got a DEL, and leaves live pods
 // alone.
 func TestOrphan(t *testing.T) {
+	needs(t, muchTime)
 	r := newRig(t)
 	r.with("upkeep")
 	r.agentReady()

@@ -21,6 +21,7 @@ import (
 
 // TestIPAMEdits edits a NAD during rollouts on two nodes, and reads the addresses from the kernel.
 func TestIPAMEdits(t *testing.T) {
+	needs(t, twoNodes)
 	r := &editRig{newIPAMRig(t)}
 	r.follow("Enable IPAM")
 	r.command("kubectl rollout status daemonset/weft-agent --namespace=" + agentNamespace)

@@ -30,7 +30,7 @@ type ipamRig struct {
 
 func newIPAMRig(t *testing.T) *ipamRig {
 	t.Helper()
-	needTwoNodes(t)
+	uses(t, twoNodes)
 	r := &ipamRig{rig: newRig(t), cli: lab.Program(t, "weft")}
 	var err error
 	if r.store, err = lease.Connect(r.cp.Config()); err != nil {

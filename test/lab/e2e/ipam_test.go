@@ -14,6 +14,7 @@ import (
 
 // TestIPAM follows docs/guides/ipam.md on two nodes.
 func TestIPAM(t *testing.T) {
+	needs(t, twoNodes)
 	r := newIPAMRig(t)
 	r.follow("Enable IPAM")
 	r.command("kubectl rollout status daemonset/weft-agent --namespace=" + agentNamespace)

@@ -22,6 +22,7 @@ import (
 // TestIPAMZones runs examples/cluster/zones.yaml on two nodes whose NICs lead to different segments. Only a
 // router joins those.
 func TestIPAMZones(t *testing.T) {
+	needs(t, twoNodes)
 	r := &zoneRig{newIPAMRig(t)}
 	r.follow("Enable IPAM")
 	r.command("kubectl rollout status daemonset/weft-agent --namespace=" + agentNamespace)

@@ -54,6 +54,7 @@ const reportsVMs = `patches:
 // Real: virt-api, virt-controller, virt-handler, virt-launcher, libvirt, QEMU, the guest and its agent.
 // KubeVirt's daemons run outside pods and without virt-operator, and libvirtd stands in for virtqemud.
 func TestKubeVirt(t *testing.T) {
+	needs(t, vmNode)
 	r := newRig(t)
 	r.withKubeVirt()
 	r.kubectl("apply", "--dry-run=server", "--filename=../../../examples/cluster/vm.yaml")

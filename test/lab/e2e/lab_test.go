@@ -52,6 +52,7 @@ func TestContainerdVersion(t *testing.T) {
 
 // Pods on different nodes reach each other. Run with NODES=2.
 func TestPodsOfAllNodes(t *testing.T) {
+	needs(t, anyNodes)
 	cp, namespace := lab.Cluster(t), lab.Namespace(t)
 	var pods []string
 	for _, n := range cp.Nodes() {
@@ -182,11 +183,4 @@ func inside(t *testing.T, network string) []string {
 		}
 	}
 	return all
-}
-
-func needTwoNodes(t *testing.T) {
-	t.Helper()
-	if len(lab.Cluster(t).Nodes()) < 2 {
-		t.Skip("needs NODES=2")
-	}
 }

@@ -19,6 +19,7 @@ import (
 
 // Each fault stops real packets, is named by a command, and ends with the remedy that the command prints.
 func TestLANFaults(t *testing.T) {
+	needs(t, twoNodes)
 	r := &diagnosisRig{ipamRig: newIPAMRig(t)}
 	r.helm("upgrade", "--reuse-values", "--set=ipam.enabled=true,policy.enabled=true,dhcpDaemon.enabled=true")
 	for _, set := range []string{agentName, "weft-dhcp"} {

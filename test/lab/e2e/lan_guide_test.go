@@ -13,6 +13,7 @@ import (
 
 // The LAN guide works on nodes with one NIC, which also carries their own traffic. Only its addresses are edited.
 func TestLANGuide(t *testing.T) {
+	needs(t, twoNodes)
 	r := newHomeRig(t)
 	r.run(installChart + "operator.replicas=1")
 	const fetch = "timeout 4 busybox wget -Y off -qO- http://" + homePod + " | grep -x home"
@@ -63,6 +64,7 @@ func TestLANGuide(t *testing.T) {
 
 // The host's kernel may lack VLANs and ipvlan, so this section runs on a VM node. Only the node's own subnet is untagged.
 func TestLANGuideVLAN(t *testing.T) {
+	needs(t, twoNodes, vmNode)
 	r := &diagnosisRig{ipamRig: newIPAMRig(t)}
 	r.helm("upgrade", "--reuse-values", "--set=ipam.enabled=true")
 	m := r.startMachine("tagged")

@@ -34,6 +34,7 @@ type laptop struct {
 
 // TestLaptop goes from installation through diagnosis to removal on a new two-node cluster.
 func TestLaptop(t *testing.T) {
+	needs(t, muchTime)
 	l := newLaptop(t)
 	l.expect(0, "checking whether Weft can be installed", "doctor --cluster")
 	l.helm("install", "weft", "deploy/helm/weft", "--wait")

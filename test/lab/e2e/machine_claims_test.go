@@ -16,12 +16,14 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/test/binaries"
 	"github.com/weftnet/weft/test/lab"
 	"github.com/weftnet/weft/test/lab/vm"
 )
 
 // Addresses, DPDK and whole NICs on a VM node, with the parameters that docs/guides/dra.md shows.
 func TestWorkloadClaims(t *testing.T) {
+	needs(t, vmNode)
 	r := newMachineRig(t, "ipam")
 	config, objects, _ := seed(t)
 	own := r.node
@@ -114,7 +116,7 @@ const testpmd = "/dpdk/ld-linux-x86-64.so.2 --library-path /dpdk /dpdk/dpdk-test
 func (r *rig) testpmdFiles() map[string]string {
 	files, err := vm.Program(r.ctx(), "dpdk-testpmd")
 	if err != nil {
-		r.t.Skipf("needs the Debian package dpdk-dev: %v", err)
+		binaries.SkipMissing(r.t, "the Debian package dpdk-dev", err)
 	}
 	for _, from := range maps.Clone(files) {
 		if strings.Contains(from, "librte_eal.so") {

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weftnet/weft/test/binaries"
 	"github.com/weftnet/weft/test/lab"
 	"github.com/weftnet/weft/test/lab/image"
 	"github.com/weftnet/weft/test/lab/vm"
@@ -17,6 +18,7 @@ import (
 
 // The pods of examples/cluster/rdma.yaml share a soft-RoCE device on a VM node, and exchange data through it.
 func TestSharedRDMA(t *testing.T) {
+	needs(t, vmNode)
 	base := newRig(t)
 	tools := base.rdmaImage()
 	if err := base.cp.SetFeatureGates(t.Context(), "DRAConsumableCapacity=true"); err != nil {
@@ -109,7 +111,7 @@ func (r *rig) rdmaImage() image.Image {
 	files, err := vm.Program(r.ctx(), "ibv_rc_pingpong")
 	providers, _ := filepath.Glob("/usr/lib/*/libibverbs/librxe-rdmav*.so")
 	if err != nil || len(providers) == 0 {
-		r.t.Skipf("needs the Debian packages ibverbs-utils and ibverbs-providers: %v", err)
+		binaries.SkipMissing(r.t, "the Debian packages ibverbs-utils and ibverbs-providers", err)
 	}
 	tools, err := image.Busybox()
 	if err != nil {

@@ -60,6 +60,7 @@ func (r *rig) withMachine(node *lab.Node, err error) *machineRig {
 	if err != nil {
 		r.t.Fatal(err)
 	}
+	uses(r.t, vmNode)
 	r.step("VM %s is ready", node.Name)
 	r.timeout = 3 * limit // emulation is about ten times slower
 	m := &machineRig{rig: r, machine: node}
@@ -250,6 +251,7 @@ func withDummies(config string) string {
 
 // TestMachine runs the network driver scenarios on a VM node with real VFs.
 func TestMachine(t *testing.T) {
+	needs(t, vmNode)
 	r := newMachineRig(t)
 	config, objects, pod := seed(t)
 	own := r.node

@@ -21,6 +21,7 @@ func anywhere(pod *corev1.Pod) { pod.Spec.NodeSelector = nil }
 // keep their devices during a rolling update of the agents, and a device released meanwhile goes to a
 // pending pod.
 func TestTwoMachines(t *testing.T) {
+	needs(t, vmNode)
 	first := newMachineRig(t)
 	machines := []*machineRig{first, first.startMachine("worker-node-2")}
 	config, objects, _ := seed(t)

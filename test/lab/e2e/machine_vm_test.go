@@ -24,6 +24,7 @@ import (
 // The claim of examples/cluster/vm-vf.yaml gives a launcher what KubeVirt needs to pass the VF to its guest. A pod
 // with the launcher's user stands in for it, and no guest boots.
 func TestClaimedVFForVM(t *testing.T) {
+	needs(t, vmNode)
 	pool, class := exampleDocuments(t, "sriov-pool.yaml")
 	claim, vm := exampleDocuments(t, "vm-vf.yaml")
 	var objects struct { // the pool has one field, and the VM the other

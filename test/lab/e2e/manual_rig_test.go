@@ -27,7 +27,7 @@ type manualRig struct {
 // newManualRig gives the nodes' data links the name that the page uses.
 func newManualRig(t *testing.T, link string) *manualRig {
 	t.Helper()
-	needTwoNodes(t)
+	uses(t, twoNodes)
 	r := &manualRig{rig: newRig(t)}
 	r.sh = lab.NewShell(t, r.ns)
 	r.withoutManifests()

@@ -14,14 +14,20 @@ import (
 
 // TestMigrationThickMultus runs the guide and the steps that weft doctor prints, against the real Multus daemon and
 // whereabouts: to Weft, back, and to Weft again. It then removes Multus and Weft.
-func TestMigrationThickMultus(t *testing.T) { testMigrationGuide(t, thickMultus) }
+func TestMigrationThickMultus(t *testing.T) {
+	needs(t, twoNodes)
+	testMigrationGuide(t, thickMultus)
+}
 
 // TestMigrationThinDaemonSet does the same with thin Multus, which embeds Weft's file and leaves its own behind.
-func TestMigrationThinDaemonSet(t *testing.T) { testMigrationGuide(t, thinMultus) }
+func TestMigrationThinDaemonSet(t *testing.T) {
+	needs(t, twoNodes)
+	testMigrationGuide(t, thinMultus)
+}
 
 func testMigrationGuide(t *testing.T, kind multusKind) {
 	t.Helper()
-	needTwoNodes(t)
+	uses(t, twoNodes)
 	r := newGuideRig(t, kind)
 	const generations = "kubectl -n kube-system get daemonset/kube-multus-ds " + nadDefinition + " -o jsonpath='{.items[*].metadata.generation}'"
 	before := r.run(generations)
@@ -188,7 +194,7 @@ func (r *guideRig) removeBoth() {
 // TestMigrationHalfway switches one node with the commands that 0.5.0 printed, and goes on with today's. Its Multus
 // rewrites its file whenever the first file changes, as on k3s.
 func TestMigrationHalfway(t *testing.T) {
-	needTwoNodes(t)
+	needs(t, twoNodes)
 	r := newGuideRig(t, thinMultus, "--cleanup-config-on-exit=true")
 	flows := r.connectNodes()
 	r.asReader(`kubectl -n kube-system patch daemonset kube-multus-ds --type=json -p '[
@@ -220,7 +226,7 @@ func TestMigrationHalfway(t *testing.T) {
 // TestMigrationForCRIO runs the commands that doctor prints for CRI-O, on containerd. TestCRIO in internal/agent
 // checks what their changes mean to CRI-O's library.
 func TestMigrationForCRIO(t *testing.T) {
-	needTwoNodes(t)
+	needs(t, twoNodes)
 	r := newGuideRig(t, thinMultus)
 	r.pullBusybox()
 	if err := r.node.End(t.Context(), lab.Kubelet, syscall.SIGTERM); err != nil {
@@ -245,6 +251,7 @@ func TestMigrationForCRIO(t *testing.T) {
 }
 
 func TestMigrationThenUpgrade(t *testing.T) {
+	needs(t, muchTime)
 	r := newGuideRig(t, thickMultus)
 	r.readSteps()
 	r.switchToWeft()

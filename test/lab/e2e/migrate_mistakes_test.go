@@ -17,6 +17,7 @@ func withEachMultus(t *testing.T, scenario func(*guideRig)) {
 // TestMigrationOrdinaryInstall follows the install page instead of the migration guide. Multus keeps working,
 // whether the user then removes Weft or switches to it.
 func TestMigrationOrdinaryInstall(t *testing.T) {
+	needs(t, twoNodes)
 	withEachMultus(t, func(r *guideRig) {
 		r.startAttachedBy(multusDir, "peer")
 		r.installBesideMultus()
@@ -50,6 +51,7 @@ func (r *guideRig) installBesideMultus() {
 
 // TestMigrationMultusCallsWeft tries each remedy for a node on which Multus has taken Weft's file for its primary network.
 func TestMigrationMultusCallsWeft(t *testing.T) {
+	needs(t, twoNodes)
 	withEachMultus(t, func(r *guideRig) {
 		r.startAttachedBy(multusDir, "peer")
 		r.installBeforeMultus()
@@ -93,6 +95,7 @@ func (r *guideRig) installBeforeMultus() {
 // TestMigrationLostValues upgrades a migrated cluster without its values. The user first restores them, and the
 // second time removes Weft instead.
 func TestMigrationLostValues(t *testing.T) {
+	needs(t, twoNodes)
 	withEachMultus(t, func(r *guideRig) {
 		r.startAttachedBy(multusDir, "peer")
 		r.readSteps()
@@ -125,7 +128,7 @@ func (r *guideRig) loseValues() {
 
 // TestMigrationCanaryRollback runs helm rollback after step 2, which takes the agent from all nodes but the canary.
 func TestMigrationCanaryRollback(t *testing.T) {
-	needTwoNodes(t)
+	needs(t, twoNodes)
 	withEachMultus(t, func(r *guideRig) {
 		flows := r.connectNodes()
 		second := r.nodes()[1]

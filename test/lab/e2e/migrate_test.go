@@ -92,7 +92,10 @@ esac
 func TestMigration(t *testing.T) { testMigration(t, false) }
 
 // TestMigrationThinMultus is TestMigration with the real thin Multus.
-func TestMigrationThinMultus(t *testing.T) { testMigration(t, true) }
+func TestMigrationThinMultus(t *testing.T) {
+	needs(t, muchTime)
+	testMigration(t, true)
+}
 
 func testMigration(t *testing.T, realMultus bool) {
 	t.Helper()

@@ -16,6 +16,7 @@ import (
 )
 
 func TestClaimAddresses(t *testing.T) {
+	needs(t, muchTime)
 	r := newRig(t)
 	if _, err := r.node.Exec(t.Context(), "sh", "-c", "ip link add weft-try type dummy && ip link delete weft-try"); err != nil {
 		t.Skip("needs a kernel with dummy links: TestWorkloadClaims runs this with VFs")

@@ -48,7 +48,7 @@ type policySample struct {
 
 // Packets between pods on two nodes get the verdicts that cyclonus computes for a sample of its cases.
 func TestPolicy(t *testing.T) {
-	needTwoNodes(t)
+	needs(t, twoNodes)
 	r, sample := newRig(t), policySample{}
 	out, err := exec.CommandContext(t.Context(), "go", "-C", filepath.Join(r.cp.Root(), "test/cyclonus"), "run", "-trimpath", "-buildvcs=false", ".").Output()
 	if err = errors.Join(err, json.Unmarshal(out, &sample)); err != nil || len(sample.Cases) == 0 {

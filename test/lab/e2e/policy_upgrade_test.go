@@ -37,7 +37,7 @@ spec:
 
 // An allowed peer keeps its connection through the upgrade, which blocks two strangers with a peer's address.
 func TestPolicyUpgrade(t *testing.T) {
-	needTwoNodes(t)
+	needs(t, twoNodes)
 	r := newRig(t)
 	old, err := build.Builder{Root: r.cp.Root(), Progress: t.Output()}.Release(t.Context(), releaseAdmittingStrangers)
 	if err != nil {

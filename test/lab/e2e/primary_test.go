@@ -12,6 +12,7 @@ import (
 // The kubelet's HTTP probe, cluster DNS, a Service and another pod keep working beside networks that take
 // over the pod's routes, from the start and after hot-plug.
 func TestPrimaryNetwork(t *testing.T) {
+	needs(t, muchTime)
 	r := newRig(t)
 	r.with("upkeep")
 	r.agentReady()

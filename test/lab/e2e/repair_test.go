@@ -93,6 +93,7 @@ func TestLostInterface(t *testing.T) {
 }
 
 func TestLostLeasedInterface(t *testing.T) {
+	needs(t, twoNodes)
 	r := newIPAMRig(t)
 	r.helm("upgrade", "--reuse-values", "--set=ipam.enabled=true,services.enabled=true")
 	r.startOnMaster(`{"type":"weft-ipam","range":"10.59.0.0/24","gateway":"` + lossGateway + `"}`)
@@ -122,6 +123,7 @@ func TestLostLeasedInterface(t *testing.T) {
 
 // The host's kernel may lack bonds, VLANs and ipvlan, so this runs on a VM node.
 func TestLostBondAndVLAN(t *testing.T) {
+	needs(t, vmNode)
 	base := newRig(t)
 	base.with("upkeep")
 	r := base.startMachine("bonded")

@@ -24,6 +24,7 @@ import (
 // TestRestore follows docs/operations/backup.md, with Velero imitated. It also checks which nodes and
 // addresses a pod avoids, which needs the same installation.
 func TestRestore(t *testing.T) {
+	needs(t, twoNodes)
 	r := &restoreRig{&zoneRig{newIPAMRig(t)}}
 	r.helm("upgrade", "--reuse-values", withPolicies, "--set=ipam.enabled=true,services.enabled=true,placement.enabled=true,operator.webhook.enabled=true")
 	// A leader exits during a long outage, which would hide a cache that does not recover.

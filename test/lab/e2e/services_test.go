@@ -59,6 +59,7 @@ func (r *rig) fetches(client, host, server string) {
 
 // A pod with a secondary network resolves a Service and reaches it over the primary network.
 func TestServices(t *testing.T) {
+	needs(t, muchTime)
 	r := newRig(t)
 	r.withServices()
 	// Scenarios share a cluster, so kube-proxy must also work after an earlier one has stopped it.

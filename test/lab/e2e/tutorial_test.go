@@ -10,6 +10,7 @@ import (
 
 // Every step of docs/tutorial.md after the cluster exists works as written and prints what the page shows.
 func TestTutorial(t *testing.T) {
+	needs(t, twoNodes)
 	r := newManualRig(t, "eth0")
 	for _, node := range r.cp.Nodes() { // as on kind
 		if _, err := node.Exec(t.Context(), "rm", "/opt/cni/bin/macvlan"); err != nil {

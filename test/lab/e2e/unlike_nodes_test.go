@@ -17,6 +17,7 @@ import (
 
 // This follows docs/guides/services.md on two nodes whose data links have different names.
 func TestUnlikeNodes(t *testing.T) {
+	needs(t, twoNodes)
 	r := newIPAMRig(t)
 	nodes := r.cp.Nodes()
 	r.withServices()

@@ -50,6 +50,7 @@ type upgradeRig struct {
 // source charts all name the same image; package install runs the manual's own commands.
 // Both times, pods start and stop throughout, and each version cleans up after the other's pods.
 func TestUpgrade(t *testing.T) {
+	needs(t, vmNode)
 	old, err := build.Builder{Root: lab.Cluster(t).Root(), Progress: t.Output()}.Release(t.Context(), previousRelease)
 	if err != nil {
 		t.Fatal(err)

@@ -22,6 +22,7 @@ const observesWithoutPrivileges = `patches:
 // The shipped component lets the agent read a tap in a launcher pod, and without it the agent says what
 // it lacks.
 func TestObservedAddresses(t *testing.T) {
+	needs(t, muchTime)
 	r := newRig(t)
 	r.servesVMIs()
 	r.nad("red", bridgeConfig)

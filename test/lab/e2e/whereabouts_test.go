@@ -28,6 +28,7 @@ const whereaboutsModule = "github.com/k8snetworkplumbingwg/whereabouts"
 // TestWhereaboutsTakeover runs the commands of docs/migrate/whereabouts.md against the real
 // whereabouts and its controllers, while pods come and go.
 func TestWhereaboutsTakeover(t *testing.T) {
+	needs(t, muchTime)
 	r := newTakeoverRig(t)
 	r.startPod("old-a", "wide,named,sliced")
 	r.startPod("old-b", "narrow,named")

@@ -16,6 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/test/binaries"
 	"github.com/weftnet/weft/test/lab/build"
 	"github.com/weftnet/weft/test/lab/vm"
 )
@@ -23,8 +24,8 @@ import (
 // boot runs shell commands in a VM.
 func boot(t *testing.T, o vm.Options, commands ...string) (vm.Result, string, error) {
 	t.Helper()
-	if err := vm.CheckQEMU(t.Context()); err != nil && os.Getenv("WEFT_CI") == "" {
-		t.Skip(err)
+	if err := vm.CheckQEMU(t.Context()); err != nil {
+		binaries.SkipMissing(t, "QEMU", err)
 	}
 	here, err := filepath.Abs(".")
 	if err != nil {
@@ -117,8 +118,8 @@ func TestOwnerIsKilled(t *testing.T) {
 		_, _, err := boot(t, vm.Options{}, "sleep 1000")
 		t.Fatal(err)
 	}
-	if err := vm.CheckQEMU(t.Context()); err != nil && os.Getenv("WEFT_CI") == "" {
-		t.Skip(err)
+	if err := vm.CheckQEMU(t.Context()); err != nil {
+		binaries.SkipMissing(t, "QEMU", err)
 	}
 	owner := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestOwnerIsKilled$")
 	tmp := t.TempDir()
