@@ -81,7 +81,8 @@ func remedyCases() []remedyCase {
 		},
 		{
 			name: "the own node with a macvlan", ipam: static, request: requested, peer: routeNodeIP, says: "its own macvlan interface",
-			onNode: "ip link add link lan0 name routes0 up type macvlan mode bridge; ip address add 10.9.0.12/32 dev routes0; ip route add 10.9.0.20 dev routes0",
+			onNode: "ip link add link lan0 name routes0 up type macvlan mode bridge; cd /proc/sys/net/ipv4/conf/routes0; echo 1 >arp_filter; echo 2 >arp_announce; " +
+				"ip address add 10.9.0.12/32 dev routes0; ip route add 10.9.0.20 dev routes0",
 		},
 		{
 			name: "the own node with a bridge", ipam: ranged, peer: routeNodeIP, says: "use a bridge network",

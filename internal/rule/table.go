@@ -124,8 +124,8 @@ func All() []Rule { //nolint:funlen // a table
 			"correct the parameters, and recreate the claim or template",
 		},
 		{
-			UncheckedInput, Warning, "A file is not a manifest, a `kind` seems misspelt, or a claim names a NAD that is not in the input.",
-			"correct the input, or add what is missing",
+			UncheckedInput, Warning, "A file is not a manifest or needs rendering, a `kind` seems misspelt, or a claim names a NAD that is not in the input.",
+			"correct or render the input, or add what is missing",
 		},
 		{
 			DuplicateObject, Warning, "The input defines a pod or NAD twice.",
@@ -178,7 +178,7 @@ func All() []Rule { //nolint:funlen // a table
 		},
 		{
 			NodeLocalIPAM, Warning, "host-local allocates per node, on a network that usually spans nodes.",
-			"unless the cluster has one node, move the pods to a network that uses weft-ipam",
+			"unless the cluster has one node, change ipam.type to weft-ipam (Helm value ipam.enabled=true)",
 		},
 		{
 			DefaultRouteWithoutGateway, Warning, "`ipam.routes` has a default route, but no gateway of its IP family.",

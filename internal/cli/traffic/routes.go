@@ -118,7 +118,8 @@ func (l link) hidden(peer End) *RouteProblem {
 	return &RouteProblem{
 		Pod:     l.Pod,
 		Message: fmt.Sprintf("%s passes no packets between %s and the link of its own node, which has %s", plugin, l.Pod, peer.Address),
-		Remedy:  fmt.Sprintf("use a bridge network, or give the node its own %s interface on that link, with a route to the pods, if it has none", plugin),
+		Remedy: "use a bridge network, or give the node its own " + plugin + " interface on that link, if it has none; " +
+			"that needs an unused address as a /32, the sysctls arp_filter=1 and arp_announce=2, and a route to the pods",
 	}
 }
 

@@ -264,7 +264,7 @@ type assignment struct {
 	picking           bool // the address that is being leased is a new one of Weft's choice
 }
 
-func (s *assignment) avoided() ipam.Set { return ipam.Set(s.from.Usable).Subtract(s.pickable) }
+func (a *assignment) avoided() ipam.Set { return ipam.Set(a.from.Usable).Subtract(a.pickable) }
 
 func (a *Allocator) assignments(journal string, owner Owner, r *ipam.Request) []*assignment {
 	assignments := make([]*assignment, len(r.Ranges))

@@ -153,8 +153,9 @@ var commonLANFaults = []lanCase{
 	},
 	{
 		name: "own-node", config: plain, before: lanChange{nodes: nodeAddresses}, from: fromOwnNode,
-		asks:   []lanQuestion{ask("explain traffic $N.11 $NAME --port 80", 0, "NO ROUTE", "macvlan passes no packets", "its own macvlan interface").lasting()},
-		remedy: &lanChange{nodes: "ip link add link $M name s$M up type macvlan mode bridge; ip route add $A dev s$M src $N.1$I"},
+		asks: []lanQuestion{ask("explain traffic $N.11 $NAME --port 80", 0, "NO ROUTE", "macvlan passes no packets", "its own macvlan interface").lasting()},
+		remedy: &lanChange{nodes: "ip link add link $M name s$M up type macvlan mode bridge; " +
+			"sysctl -w net.ipv4.conf.s$M.arp_filter=1 net.ipv4.conf.s$M.arp_announce=2; ip address add $N.2$I/32 dev s$M; ip route add $A dev s$M"},
 	},
 	{
 		name: "no-return-route", config: lanWithRouter, from: fromOutside, sends: pingFromFar,

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 
 	"github.com/weftnet/weft/internal/dra/device"
+	"github.com/weftnet/weft/internal/errtext"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/pci"
 )
@@ -47,7 +48,7 @@ func (m *Manager) Health(row device.Allocation) error {
 	}
 	if mtu := int(row.Config.MTU); mtu > link.MTU && device.PFLimitsMTU(pf.Driver) {
 		return fmt.Errorf("PF %s %w, because its MTU is %d and the claim's is %d; run: ip link set %s mtu %d",
-			link.Name, device.ErrLargeFrames, link.MTU, mtu, link.Name, mtu)
+			link.Name, device.ErrLargeFrames, link.MTU, mtu, errtext.Word(link.Name, "PF"), mtu)
 	}
 	return nil
 }
@@ -72,7 +73,7 @@ func checkPF(link kernel.Link) error {
 	case link.Name == "" || link.Running:
 		return nil
 	case !link.Up:
-		return fmt.Errorf("PF %s is down; run: ip link set %[1]s up", link.Name)
+		return fmt.Errorf("PF %s is down; run: ip link set %s up", link.Name, errtext.Word(link.Name, "PF"))
 	}
 	return fmt.Errorf("PF %s has no carrier; check its cable and switch port", link.Name)
 }
