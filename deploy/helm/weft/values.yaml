@@ -33,7 +33,7 @@ dhcpDaemon:
 uninstall:
   enabled: false
 
-# The DRA network driver, with the privileges it needs. Requires Kubernetes 1.34.
+# The DRA network driver, with the privileges it needs. Requires Kubernetes 1.34.2.
 networkDriver:
   enabled: false
   # Must equal driverName in the node configurations, because RBAC is limited to this name.
