@@ -7,10 +7,12 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strings"
 
 	"github.com/weftnet/weft/internal/agent/cni/install"
+	"github.com/weftnet/weft/internal/agent/cni/multus"
 	"github.com/weftnet/weft/internal/agent/config"
 	"github.com/weftnet/weft/internal/agent/enforce"
 )
@@ -113,6 +115,17 @@ func parse(args []string) (options, error) {
 		}
 	})
 	return o, err
+}
+
+// loadConfig reads the configuration, and fills in the defaults that depend on the node.
+func (h host) loadConfig(o options) (config.Config, error) {
+	o.overrides.FallbackNodeName = h.defaultNodeName()
+	o.overrides.Getenv = os.Getenv
+	cfg, err := config.Load(o.config, o.overrides)
+	if err == nil && cfg.CNI.ConfName == config.Defaults().CNI.ConfName {
+		cfg.CNI.ConfName = multus.DefaultName(cfg.CNI.ConfDir, cfg.CNI.ConfName)
+	}
+	return cfg, err
 }
 
 // defaultNodeName returns $NODE_NAME, or else the hostname normalized as the kubelet does.

@@ -20,8 +20,6 @@ import (
 
 	"github.com/weftnet/weft/internal/agent"
 	"github.com/weftnet/weft/internal/agent/cni/install"
-	"github.com/weftnet/weft/internal/agent/cni/multus"
-	"github.com/weftnet/weft/internal/agent/config"
 	"github.com/weftnet/weft/internal/logs"
 	"github.com/weftnet/weft/internal/version"
 )
@@ -89,15 +87,4 @@ func (h host) run(ctx context.Context, args []string) int {
 		return 1
 	}
 	return 0
-}
-
-// loadConfig reads the configuration, and fills in the defaults that depend on the node.
-func (h host) loadConfig(o options) (config.Config, error) {
-	o.overrides.FallbackNodeName = h.defaultNodeName()
-	o.overrides.Getenv = os.Getenv
-	cfg, err := config.Load(o.config, o.overrides)
-	if err == nil && cfg.CNI.ConfName == config.Defaults().CNI.ConfName {
-		cfg.CNI.ConfName = multus.DefaultName(cfg.CNI.ConfDir, cfg.CNI.ConfName)
-	}
-	return cfg, err
 }
