@@ -211,7 +211,7 @@ func (r *Report) writeRoutes(page *output.Page) {
 			if route.Gateway.IsValid() {
 				via = " via " + route.Gateway.String()
 			}
-			page.Line("%s%s: %s default route on %s%s", gap, p.id(), route.Family, route.Interface, via)
+			page.Line(gap+"%s: %s default route on %s%s", p.id(), route.Family, route.Interface, via)
 			gap = ""
 		}
 	}
