@@ -223,7 +223,7 @@ func (m machine) boot(ctx context.Context, number int, r round) error {
 func (m machine) options(number int, r round) vm.Options {
 	const limit, perPackage = 20 * time.Minute, 10 * time.Minute
 	o := vm.Options{
-		Kernel: r.kernel, PFs: 2, IOMMU: true, Timeout: limit, Files: maps.Clone(m.files), Disk: m.disk,
+		Kernel: r.kernel, PFs: 2, IOMMU: true, Memory: 2048, Timeout: limit, Files: maps.Clone(m.files), Disk: m.disk,
 		Env: []string{"WEFT_CI=1", "WEFT_TEST_BINARIES=" + binariesPath, fmt.Sprintf("WEFT_VM_BOOT=%d", number)},
 	}
 	for _, s := range r.suites {
