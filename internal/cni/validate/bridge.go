@@ -25,7 +25,7 @@ type Bridge struct {
 // node routes or cannot create, and for a NAD that suppresses rule.BridgeWithoutUplink.
 func BridgeOf(nad plan.NAD) Bridge {
 	p, ok := bridgePlugin(nad, rule.BridgeWithoutUplink)
-	if !ok || isGateway(p) {
+	if !ok || isGateway(p.Settings()) {
 		return Bridge{}
 	}
 	return Bridge{Name: p.Bridge(), Spans: p.Settings().VLAN != 0 || nad.HostLink != "" || facts.IPAM(p.IPAM).ClusterWide}
@@ -35,7 +35,7 @@ func BridgeOf(nad plan.NAD) Bridge {
 // other networks, and for a NAD that suppresses rule.GatewayBridgeWithUplink.
 func GatewayBridgeOf(nad plan.NAD) string {
 	p, ok := bridgePlugin(nad, rule.GatewayBridgeWithUplink)
-	if !ok || !isGateway(p) || p.IPAM == "" { // without IPAM, the plugin ignores isGateway
+	if !ok || !isGateway(p.Settings()) || p.IPAM == "" { // without IPAM, the plugin ignores isGateway
 		return ""
 	}
 	return p.Bridge()
@@ -51,7 +51,6 @@ func bridgePlugin(nad plan.NAD, id rule.ID) (netconf.Plugin, bool) {
 	return p, p.Bridge() != "" && len(p.Bridge()) <= maxLinkName
 }
 
-func isGateway(p netconf.Plugin) bool {
-	conf := p.Settings()
+func isGateway(conf netconf.Settings) bool {
 	return conf.IsGateway || conf.IsDefaultGateway
 }

@@ -125,7 +125,7 @@ func (c *checker) parse(p netconf.Plugin) []ipam.Problem {
 
 // needsNoGateway reports whether a gateway comes from elsewhere, or the link has no next hop.
 func needsNoGateway(p netconf.Plugin, plugin netconf.Settings, conf ipamConf) bool {
-	return p.IPAM == hostLocal || conf.Path != "" || plugin.IsGateway || plugin.IsDefaultGateway || strings.HasPrefix(plugin.Mode, "l3")
+	return p.IPAM == hostLocal || conf.Path != "" || isGateway(plugin) || strings.HasPrefix(plugin.Mode, "l3")
 }
 
 func (c *checker) routes(p netconf.Plugin, plugin netconf.Settings, conf ipamConf) {

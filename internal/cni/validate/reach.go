@@ -80,7 +80,7 @@ func ipamRoutes(p netconf.Plugin) *Routes {
 		r.addRoute(listed)
 	}
 	if p.Traits().Name == "bridge" {
-		r.ImpliesGateway = plugin.IsGateway || plugin.IsDefaultGateway
+		r.ImpliesGateway = isGateway(plugin)
 		if plugin.IsDefaultGateway {
 			r.addRoute(ipamRoute{Dst: "0.0.0.0/0"})
 			r.addRoute(ipamRoute{Dst: "::/0"})
