@@ -154,10 +154,14 @@ func (r *machineRig) waitReleased() {
 		}
 		return nil
 	})
-	claims, err := r.kube.ResourceV1().ResourceClaims(r.ns).List(r.ctx(), metav1.ListOptions{})
-	if err != nil || len(claims.Items) > 0 {
-		r.t.Errorf("claims left: %v, %v", claims.Items, err)
-	}
+	// Kubernetes' controllers delete the claims. Their watches can resume over a minute after an API outage.
+	r.wait("all claims to be deleted", func() error {
+		claims, err := r.kube.ResourceV1().ResourceClaims(r.ns).List(r.ctx(), metav1.ListOptions{})
+		if err == nil && len(claims.Items) > 0 {
+			return fmt.Errorf("%s is left, with the finalizers %q", claims.Items[0].Name, claims.Items[0].Finalizers)
+		}
+		return err
+	})
 }
 
 // listPodState lists the records, namespaces and leases of pods.
