@@ -24,6 +24,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/test/lab/box"
 )
 
@@ -134,7 +135,19 @@ func Namespace(tb testing.TB) string {
 			tb.Errorf("wait for the deletion of namespace %s: %v", ns.Name, err)
 		}
 	})
+	if cp.options.Controllers {
+		waitForAccount(tb, client, ns.Name)
+	}
 	return ns.Name
+}
+
+// waitForAccount waits for a namespace's default service account, without which the API server refuses pods.
+func waitForAccount(tb testing.TB, client kubernetes.Interface, namespace string) {
+	tb.Helper()
+	eventually.Within(tb, readyTimeout, "the default service account of "+namespace, func() error {
+		_, err := client.CoreV1().ServiceAccounts(namespace).Get(tb.Context(), "default", metav1.GetOptions{})
+		return err
+	})
 }
 
 // namespaceName derives a valid, unique namespace name from a test name.

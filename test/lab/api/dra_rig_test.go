@@ -79,7 +79,7 @@ func draCluster(t *testing.T) kubernetes.Interface {
 	draReady.Do(func() {
 		lab.InstallCRDs(t)
 		lab.Apply(t, shipped(t, "rbac.yaml", "policy.yaml", "network-driver/rbac.yaml", "network-driver/policy.yaml"), "--server-side", "--force-conflicts")
-		if err := lab.Cluster(t).StartScheduling(); err != nil {
+		if err := lab.Cluster(t).StartScheduling(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	})

@@ -26,7 +26,7 @@ import (
 func BenchmarkServices(b *testing.B) {
 	const podsPerService, changes = 20, 50
 	r := newServicesRig(b)
-	r.must(lab.Cluster(b).StartEndpointSlices())
+	r.must(lab.Cluster(b).StartEndpointSlices(b.Context()))
 	r.createTwin("twin", "app-0")
 	subject := r.pod("app-0", "subject", "10.1.255.1", "True")
 	b.Cleanup(func() { // one request for all pods would time out
@@ -75,7 +75,7 @@ func BenchmarkServices(b *testing.B) {
 func BenchmarkReadinessToEndpoint(b *testing.B) {
 	const changes, services, selecting, edits = 50, 1000, 100, 30
 	r := newServicesRig(b)
-	r.must(lab.Cluster(b).StartEndpointSlices())
+	r.must(lab.Cluster(b).StartEndpointSlices(b.Context()))
 	r.create(r.service("app-0"))
 	r.createTwin("twin", "app-0")
 	subject := r.pod("app-0", "subject", "10.1.0.1", "True")
