@@ -14,6 +14,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -112,6 +113,9 @@ func (r *report) line(line []byte) {
 	case "pass":
 		r.pass(e, key)
 	case "fail":
+		if e.Test == "" {
+			r.unfinished(e.Package)
+		}
 		fmt.Fprintf(r.out, "FAIL %s %s (%.1fs)\n%s", e.Package, e.Test, e.Elapsed, strings.Join(r.output[key], ""))
 		delete(r.output, key)
 	case "skip":
@@ -132,6 +136,16 @@ func (r *report) pass(e event, key string) {
 		fmt.Fprintf(r.out, "ok   %s (%.1fs)\n", e.Package, e.Elapsed)
 	}
 	delete(r.output, key)
+}
+
+// unfinished prints the output of the tests that were running when their package crashed or timed out.
+func (r *report) unfinished(pkg string) {
+	for _, key := range slices.Sorted(maps.Keys(r.output)) {
+		if test, ok := strings.CutPrefix(key, pkg+" "); ok && test != "" {
+			fmt.Fprintf(r.out, "FAIL %s (did not finish)\n%s", key, strings.Join(r.output[key], ""))
+			delete(r.output, key)
+		}
+	}
 }
 
 // reason returns a skipped test's output without the test runner's own lines.

@@ -42,6 +42,22 @@ skip p TestB: this kernel has no vlan
 	}
 }
 
+// After a timeout, or a panic in another goroutine, the running test gets no event of its own.
+func TestCrash(t *testing.T) {
+	const crashed = `{"Action":"output","Package":"p/q","Test":"TestOther","Output":"still running\n"}
+{"Action":"output","Package":"p","Test":"TestA","Output":"panic: nil pointer\n"}
+{"Action":"output","Package":"p","Output":"exit status 2\n"}
+{"Action":"fail","Package":"p","Elapsed":1.5}
+`
+	var out strings.Builder
+	if err := newReport(&out).read(strings.NewReader(crashed)); err != nil {
+		t.Fatal(err)
+	}
+	if want := "FAIL p TestA (did not finish)\npanic: nil pointer\nFAIL p  (1.5s)\nexit status 2\n"; out.String() != want {
+		t.Errorf("got\n%s\nwant\n%s", out.String(), want)
+	}
+}
+
 func TestSkipWithoutKernelReason(t *testing.T) {
 	const skipped = `{"Action":"output","Package":"p","Test":"TestB","Output":"    b_test.go:7: strace is missing\n"}
 {"Action":"skip","Package":"p","Test":"TestB"}
