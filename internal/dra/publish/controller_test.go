@@ -14,7 +14,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	resourceapi "k8s.io/api/resource/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	draclient "k8s.io/dynamic-resource-allocation/client"
 	"k8s.io/dynamic-resource-allocation/resourceslice"
 
 	"github.com/weftnet/weft/internal/dra/device"
@@ -160,5 +162,16 @@ func TestTwoNodesShareNoDevice(t *testing.T) {
 	}
 	if len(seen) != 24 {
 		t.Errorf("%d devices, want 24", len(seen))
+	}
+}
+
+// The slice controller deletes a slice twice if its cache is behind, so the fake must answer that request.
+func TestFakeAPIWithoutTheSlice(t *testing.T) {
+	client := draclient.New(kubelettest.API("n1"))
+	if err := client.ResourceSlices().Delete(t.Context(), "gone", metav1.DeleteOptions{}); !apierrors.IsNotFound(err) {
+		t.Errorf("got %v, want NotFound", err)
+	}
+	if got := client.CurrentAPI(); got != "V1" {
+		t.Errorf("the client continues with %s, want V1", got)
 	}
 }

@@ -22,6 +22,10 @@ import (
 	fakecore "k8s.io/client-go/kubernetes/typed/core/v1/fake"
 	typedresource "k8s.io/client-go/kubernetes/typed/resource/v1"
 	fakeresource "k8s.io/client-go/kubernetes/typed/resource/v1/fake"
+	typedbeta1 "k8s.io/client-go/kubernetes/typed/resource/v1beta1"
+	fakebeta1 "k8s.io/client-go/kubernetes/typed/resource/v1beta1/fake"
+	typedbeta2 "k8s.io/client-go/kubernetes/typed/resource/v1beta2"
+	fakebeta2 "k8s.io/client-go/kubernetes/typed/resource/v1beta2/fake"
 	clienttesting "k8s.io/client-go/testing"
 )
 
@@ -41,6 +45,17 @@ func (c *Clientset) CoreV1() typedcore.CoreV1Interface { return &fakecore.FakeCo
 // ResourceV1 implements kubernetes.Interface.
 func (c *Clientset) ResourceV1() typedresource.ResourceV1Interface {
 	return &fakeresource.FakeResourceV1{Fake: &c.Fake}
+}
+
+// ResourceV1beta1 implements kubernetes.Interface. The beta versions hold no objects, but the slice
+// controller tries them after each NotFound error.
+func (c *Clientset) ResourceV1beta1() typedbeta1.ResourceV1beta1Interface {
+	return &fakebeta1.FakeResourceV1beta1{Fake: &c.Fake}
+}
+
+// ResourceV1beta2 implements kubernetes.Interface.
+func (c *Clientset) ResourceV1beta2() typedbeta2.ResourceV1beta2Interface {
+	return &fakebeta2.FakeResourceV1beta2{Fake: &c.Fake}
 }
 
 // Discovery implements kubernetes.Interface.
