@@ -27,7 +27,7 @@ func TestStatus(t *testing.T) {
 	r.nad("data", dataConfig)
 	r.create("first", "bridge, data")
 	r.running("first") // the NADs are now cached
-	r.wait("the report of the new bridge, which is also a patch of pods/status", func() error {
+	r.wait("the report of the new bridge and NADs, which is also a patch of pods/status", func() error {
 		agent, err := r.agentPod()
 		if err != nil {
 			return err
@@ -35,6 +35,10 @@ func TestStatus(t *testing.T) {
 		report := nodereport.Parse(agent.Annotations)
 		if report == nil || len(report.Problems) > 0 || report.HostLinks == nil || !slices.Contains(slices.Collect(maps.Keys(report.Bridges)), "e2e0") {
 			return fmt.Errorf("got %+v", report)
+		}
+		// The bridge may remain from another scenario. A report has addresses only while a NAD exists.
+		if len(report.Addresses) == 0 {
+			return errors.New("the report is older than the NADs")
 		}
 		return nil
 	})
