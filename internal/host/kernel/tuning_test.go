@@ -75,7 +75,13 @@ func dropProgram(t *testing.T) int {
 		kind, count   uint32
 		code, license unsafe.Pointer
 	}{unix.BPF_PROG_TYPE_XDP, uint32(len(code)), unsafe.Pointer(&code[0]), unsafe.Pointer(&license[0])}
-	fd, _, errno := unix.Syscall(unix.SYS_BPF, unix.BPF_PROG_LOAD, uintptr(unsafe.Pointer(&attr)), unsafe.Sizeof(attr))
+	var fd uintptr
+	var errno unix.Errno
+	// The verifier returns EAGAIN if a signal is pending, and Go preempts goroutines with signals.
+	eventually.True(t, "a load that no signal interrupts", func() bool {
+		fd, _, errno = unix.Syscall(unix.SYS_BPF, unix.BPF_PROG_LOAD, uintptr(unsafe.Pointer(&attr)), unsafe.Sizeof(attr))
+		return !errors.Is(errno, unix.EAGAIN)
+	})
 	runtime.KeepAlive(attr)
 	if errors.Is(errno, unix.EPERM) && os.Getenv("WEFT_CI") == "" {
 		t.Skip("loading an XDP program needs root")
