@@ -84,7 +84,8 @@ func (s dynamicSet) lookUp(flags uint32) []byte {
 }
 
 // add adds the packet's key, or ends the rule if the set has it. longest is the most that an update may give
-// the element later: nft(8) cannot restore one that expires after the timeout with which it was created.
+// the element later: nft(8) cannot restore one that expires after the timeout with which it was created,
+// because the kernel rejects it (https://git.kernel.org/linus/c0f38a8c6017).
 func (s dynamicSet) add(timeout, longest time.Duration) []byte {
 	return slices.Concat(s.lookUp(unix.NFT_LOOKUP_F_INV), s.change(unix.NFT_DYNSET_OP_ADD, timeoutAttr(longest)), s.update(timeout))
 }

@@ -28,7 +28,8 @@ func (t Tables) SetFilters(links []filter.Link) (generation uint32, err error) {
 	if err != nil {
 		return 0, err
 	}
-	// After a deletion, closing waits for the kernel to free the old rules.
+	// After a deletion, closing waits for the kernel to free the old rules. The new ones are already in force.
+	// https://git.kernel.org/netdev/net/c/2c9f0293280e
 	defer func() { go s.close() }()
 	var bridged []filter.Link
 	for _, l := range links {
