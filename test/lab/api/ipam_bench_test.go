@@ -37,14 +37,22 @@ func (g gate) RoundTrip(req *http.Request) (*http.Response, error) {
 	return g.next.RoundTrip(req)
 }
 
+// isAPIServer reports whether a directory in /proc is that of an API server. The process's name does not tell,
+// because Kubernetes built from source is one program, whose first argument names the component.
+func isAPIServer(process string) bool {
+	line, _ := os.ReadFile(filepath.Join(process, "cmdline")) // the process may have ended
+	program, arguments, _ := strings.Cut(string(line), "\x00")
+	return filepath.Base(program) == lab.APIServer || strings.HasPrefix(arguments, lab.APIServer+"\x00")
+}
+
 // serverCPU returns the API server's CPU time in seconds. Its own metrics lack that in the lab.
 func serverCPU(b *testing.B) float64 {
 	b.Helper()
 	stats, _ := filepath.Glob("/proc/[0-9]*/stat")
 	for _, path := range stats {
 		text, _ := os.ReadFile(path) // other processes may end
-		_, after, found := strings.Cut(string(text), " (kube-apiserver) ")
-		if fields := strings.Fields(after); found && fields[1] == strconv.Itoa(lab.Cluster(b).PID()) {
+		_, after, found := strings.Cut(string(text), ") ")
+		if fields := strings.Fields(after); found && fields[1] == strconv.Itoa(lab.Cluster(b).PID()) && isAPIServer(filepath.Dir(path)) {
 			user, _ := strconv.ParseFloat(fields[11], 64)
 			system, _ := strconv.ParseFloat(fields[12], 64)
 			return (user + system) / 100
