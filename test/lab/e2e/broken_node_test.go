@@ -82,6 +82,14 @@ func (r *brokenRig) find(expr, text string) string {
 	return m[1]
 }
 
+// tearDown deletes the node's last pods and waits for their CNI DEL. A pod without a grace period leaves the API
+// before that, and the next step can remove Weft's conflist, so that the DEL would not reach Weft.
+func (r *brokenRig) tearDown(pods ...string) {
+	r.t.Helper()
+	r.remove(pods...)
+	r.clean()
+}
+
 func (r *brokenRig) removedPlugin() {
 	r.create("old", "", withGracePeriod)
 	r.running("old")
@@ -97,7 +105,7 @@ func (r *brokenRig) removedPlugin() {
 	r.running("plain")
 	r.gone("old")
 	r.healthy()
-	r.remove("plain")
+	r.tearDown("plain")
 }
 
 // replacedConfDir does what the reinstallation of a primary network can. The state directory is a mount point on
@@ -118,7 +126,7 @@ func (r *brokenRig) replacedConfDir() {
 	r.create("attached", "bridge")
 	r.hasNetworks(r.running("attached"), 1)
 	r.healthy()
-	r.remove("attached")
+	r.tearDown("attached")
 }
 
 // otherPluginDirectory gives containerd a plugin directory of its own, as Debian's package does. The node shares
@@ -161,7 +169,7 @@ func (r *brokenRig) otherPluginDirectory() {
 	r.hasNetworks(r.running("attached"), 1)
 	r.healthy()
 	r.shell("/tmp/weft doctor")
-	r.remove("plain", "attached")
+	r.tearDown("plain", "attached")
 }
 
 // restartRuntime gives containerd a configuration, and copies that to where other nodes have it.
