@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -201,13 +202,7 @@ func (r *diagnosisRig) addressConflict() {
 	r.nad("lan", `{"cniVersion":"1.0.0","type":"macvlan","master":"data","capabilities":{"ips":true},"ipam":{"type":"weft-ipam","range":"10.72.0.0/24"}}`)
 	r.create("first", "lan")
 	address := r.ips(r.running("first"))[0]
-	r.kubectl("delete", "addressleases", "--all")
-	second := r.podSpec("second", `[{"namespace":"`+r.ns+`","name":"lan","ips":["`+address+`/24"]}]`, r.on(1))
-	second.Namespace = r.other
-	if _, err := r.kube.CoreV1().Pods(r.other).Create(r.t.Context(), second, metav1.CreateOptions{}); err != nil {
-		r.t.Fatal(err)
-	}
-	r.kubectl("wait", "--namespace="+r.other, "--for=condition=Ready", "pod/second", "--timeout="+r.timeout.String())
+	r.takeAddress(address)
 	r.replaceAgent() // which compares its records with the leases
 	r.fails("first", "DuplicateAddress", address, "recreate this pod")
 	r.remove("first")
@@ -215,6 +210,21 @@ func (r *diagnosisRig) addressConflict() {
 	r.ping(r.running("first"), []string{address})
 	r.healthy("first")
 	r.kubectl("delete", "--namespace="+r.other, "pod/second")
+}
+
+// takeAddress deletes the leases, and starts the pod "second" with the address on the other node. The first node's
+// agent is paused meanwhile, because it recreates a deleted lease in about the time that a pod needs to start.
+func (r *diagnosisRig) takeAddress(address string) {
+	r.t.Helper()
+	r.signalAgent(syscall.SIGSTOP)
+	defer r.signalAgent(syscall.SIGCONT)
+	r.kubectl("delete", "addressleases", "--all")
+	second := r.podSpec("second", `[{"namespace":"`+r.ns+`","name":"lan","ips":["`+address+`/24"]}]`, r.on(1))
+	second.Namespace = r.other
+	if _, err := r.kube.CoreV1().Pods(r.other).Create(r.t.Context(), second, metav1.CreateOptions{}); err != nil {
+		r.t.Fatal(err)
+	}
+	r.kubectl("wait", "--namespace="+r.other, "--for=condition=Ready", "pod/second", "--timeout="+r.timeout.String())
 }
 
 // faultyNode runs check network with the flags that replace permissions outside the namespace.
