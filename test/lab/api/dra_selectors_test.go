@@ -19,7 +19,7 @@ import (
 )
 
 // shownSelector matches a selector as a YAML block, as a quoted YAML value, or as code in a sentence.
-var shownSelector = regexp.MustCompile("expression: >\n((?: +device\\..*\n)+)|expression: '([^']+)'|`(device\\.attributes[^`]+)`")
+var shownSelector = regexp.MustCompile("expression: >\n((?: +(?:device)?\\..*\n)+)|expression: '([^']+)'|`(device\\.attributes[^`]+)`")
 
 // manualSelectors returns the selectors of the manual and the examples.
 func manualSelectors(t *testing.T) (all []string) {
@@ -52,6 +52,7 @@ func newUnlikeNode(t *testing.T) *draNode {
 		n.host.ChangeFunction(addr, func(f *pci.Function) { f.RDMA = rdma })
 		n.host.ChangeLink(kernel.Namespace{}, name, func(l *kernel.Link) { l.Up = false })
 	}
+	n.host.AddPF("0000:04:00.0", "ens1f1", 8)
 	addNIC("0000:20:00.0", "plain0", "")
 	n.host.AddLink(kernel.Namespace{}, kernel.Link{Name: "virtio0", Kind: "device", Parent: "virtio/virtio1"})
 	for rail := range railCount {
@@ -68,9 +69,10 @@ func newUnlikeNode(t *testing.T) *draNode {
 	)
 	vf := func(i int) string { return fmt.Sprintf("{pciAddrs: [%q]}", kerneltest.VFAddr("0000:03:00.0", i)) }
 	n.start()
-	n.configure(`{deviceManagerConfigs: {sriov: {enabled: true, ifaces: [{ifName: ens1f0, vfCount: 2}]}, dummy: {enabled: true, count: 1},
-		rdma: {enabled: true}, hostNIC: {enabled: true, ifNames: [` + strings.Join(links, ", ") + `]}},
+	n.configure(`{deviceManagerConfigs: {sriov: {enabled: true, ifaces: [{ifName: ens1f0, vfCount: 2}, {ifName: ens1f1, vfCount: 1}]},
+		dummy: {enabled: true, count: 1}, rdma: {enabled: true}, hostNIC: {enabled: true, ifNames: [` + strings.Join(links, ", ") + `]}},
 		pools: [{name: sriov-pool, filter: ` + vf(0) + `}, {name: vfs, filter: ` + vf(1) + `}, {name: dummies, filter: {deviceManagers: [dummy]}},
+		{name: second-port, filter: {deviceManagers: [sr-iov], pfNames: [ens1f1]}},
 		{name: rdma, filter: {deviceManagers: [rdma]}}, {name: rails, filter: {deviceManagers: [host-nic]}}]}`)
 	return n
 }
