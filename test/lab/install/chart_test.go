@@ -5,6 +5,7 @@ package install_test
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -109,9 +110,12 @@ func documentedUpgrades(t *testing.T) (all []string) {
 	t.Helper()
 	pages, err := filepath.Glob("docs/*/*.md")
 	check(t, err)
-	upgrade := regexp.MustCompile(`(?m)^helm upgrade weft "?\$CHART[^&\n]*`)
+	// A command may be in an indented or a fenced block, and continues after a backslash.
+	upgrade := regexp.MustCompile(`(?m)^ *helm upgrade weft "?\$CHART(\\\n|[^&\n])*`)
 	for _, page := range append(pages, installPage) {
-		for _, line := range upgrade.FindAllString(strings.Join(blocks(t, page, ""), ""), -1) {
+		content, err := os.ReadFile(page)
+		check(t, err)
+		for _, line := range upgrade.FindAllString(string(content), -1) {
 			if strings.Contains(line, "ipam.enabled=false") { // the guide's text asks for this first
 				all = append(all, strings.Replace(line, "ipam.enabled", "ipam.takeOverWhereabouts", 1))
 			}
