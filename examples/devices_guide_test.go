@@ -5,9 +5,10 @@ package examples_test
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/weftnet/weft/test/manual"
 )
 
 // A reader who pastes the manifests of these guides gets no finding. The lab has only stand-ins for some of
@@ -16,8 +17,8 @@ func TestDeviceGuidesPassLint(t *testing.T) {
 	const nad = "apiVersion: k8s.cni.cncf.io/v1\nkind: NetworkAttachmentDefinition\nmetadata: {name: variant}\nspec: {config: %q}\n"
 	for _, guide := range []string{"dra.md", "dhcp.md"} {
 		var objects, inputs []string
-		for _, block := range regexp.MustCompile(`(?m)(^    .*\n)+`).FindAllString(read(t, "../docs/guides/"+guide), -1) {
-			switch block = strings.ReplaceAll(block[4:], "\n    ", "\n"); {
+		for _, b := range manual.Page(t, "guides/"+guide).Blocks {
+			switch block := b.Text; {
 			case strings.HasPrefix(block, "apiVersion:"):
 				objects = append(objects, block)
 			case strings.HasPrefix(block, `{"cniVersion"`): // replaces an earlier NAD's spec.config

@@ -22,6 +22,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/selection"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/test/binaries"
+	"github.com/weftnet/weft/test/manual"
 )
 
 // example is a directory and its expected report. Lines of want have one of these forms, and omit the
@@ -409,15 +410,12 @@ func TestExamplesAreShown(t *testing.T) {
 	if !slices.Equal(dirs, tested) {
 		t.Errorf("directories %q, tests of %q", dirs, tested)
 	}
-	doc := read(t, "../docs/guides/pod-networks.md") + read(t, "../docs/guides/lan.md")
-	for _, m := range regexp.MustCompile("(?s)<!-- examples/([^ ]*) -->\n\n?(.*?)\n\n").FindAllStringSubmatch(doc, -1) {
-		text := read(t, m[1])
-		var piece []string
-		for line := range strings.SplitSeq(m[2], "\n") {
-			piece = append(piece, strings.TrimPrefix(line, "    "))
-		}
-		if !strings.Contains(text, strings.Join(piece, "\n")) {
-			t.Errorf("a guide quotes text that is not in examples/%s:\n%s", m[1], strings.Join(piece, "\n"))
+	for _, page := range manual.Pages(t) {
+		for _, marked := range strings.Split(page.Text, "<!-- examples/")[1:] {
+			file, rest, _ := strings.Cut(marked, " -->")
+			if quoted := manual.Parse(page.Name, rest).Blocks[0].Text; !strings.Contains(read(t, file), quoted) {
+				t.Errorf("%s quotes text that is not in examples/%s:\n%s", page.Name, file, quoted)
+			}
 		}
 	}
 	index := read(t, "README.md")

@@ -4,7 +4,6 @@
 package v2alpha1_test
 
 import (
-	"os"
 	"reflect"
 	"strings"
 	"testing"
@@ -12,19 +11,11 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/test/manual"
 )
 
-func readPage(t *testing.T, name string) string {
-	t.Helper()
-	b, err := os.ReadFile("../../docs/" + name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(b)
-}
-
 func TestReferenceDocumentsEveryField(t *testing.T) {
-	page := readPage(t, "reference/dra.md")
+	page := manual.Page(t, "reference/dra.md").Text
 	for _, v := range []any{
 		v2alpha1.CiliumNetworkDriverNodeConfigSpec{},
 		v2alpha1.SRIOVConfig{},
@@ -51,19 +42,10 @@ func TestReferenceDocumentsEveryField(t *testing.T) {
 }
 
 func TestGuideExampleIsValid(t *testing.T) {
-	_, rest, ok := strings.Cut(readPage(t, "guides/dra.md"), "    apiVersion: cilium.io/v2alpha1\n")
-	example, _, ok2 := strings.Cut(rest, "\n\n###")
-	if !ok || !ok2 {
-		t.Fatal("the page has no example")
-	}
-	var text strings.Builder
-	text.WriteString("apiVersion: cilium.io/v2alpha1\n")
-	for line := range strings.Lines(example + "\n") {
-		text.WriteString(strings.TrimPrefix(line, "    "))
-	}
+	text := manual.Code(t, "guides/dra.md", "kind: CiliumNetworkDriverNodeConfig")
 	c := &v2alpha1.CiliumNetworkDriverNodeConfig{}
-	if err := yaml.UnmarshalStrict([]byte(text.String()), c); err != nil {
-		t.Fatalf("%v in\n%s", err, text.String())
+	if err := yaml.UnmarshalStrict([]byte(text), c); err != nil {
+		t.Fatalf("%v in\n%s", err, text)
 	}
 	if err := c.Spec.ValidateFor(c.Name); err != nil {
 		t.Error(err)

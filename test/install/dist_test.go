@@ -7,12 +7,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"runtime"
 	"strings"
 	"testing"
 
 	"helm.sh/helm/v4/pkg/chart/v2/loader"
+
+	"github.com/weftnet/weft/test/manual"
 )
 
 // shell runs a script in dir and returns its output.
@@ -83,11 +84,7 @@ func TestGoInstall(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	match := regexp.MustCompile(`(\n *go install(?s:.*?)weft sandbox run .*)`).FindStringSubmatch(text(t, root+"/docs/guides/sandbox.md"))
-	if match == nil {
-		t.Fatal("docs/guides/sandbox.md has no block with go install and weft sandbox run")
-	}
-	steps := match[1]
+	steps := "\n" + manual.Code(t, "guides/sandbox.md", "go install")
 	gopath := t.TempDir()
 	out := shell(t, t.TempDir(), `git clone "file://$ROOT" weft && cd weft`+steps+"\nweft --version\nls $GOPATH/bin/cni/macvlan",
 		"ROOT="+root, "GOPATH="+gopath, "GOBIN=", "GOMODCACHE="+shell(t, ".", "go env GOMODCACHE"),

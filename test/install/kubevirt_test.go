@@ -11,11 +11,12 @@ import (
 
 	"sigs.k8s.io/kustomize/api/krusty"
 	"sigs.k8s.io/kustomize/kyaml/filesys"
+
+	"github.com/weftnet/weft/test/manual"
 )
 
 func TestKubeVirtGuideOverlay(t *testing.T) {
-	_, overlay, _ := strings.Cut(text(t, "../../docs/reference/vmi.md"), "```yaml\n")
-	overlay, _, _ = strings.Cut(overlay, "```")
+	overlay := manual.Code(t, "reference/vmi.md", "components:")
 	overlay = strings.ReplaceAll("resources: [./deploy]\n"+overlay, "./deploy", "../../../deploy")
 	dir := localTempDir(t)
 	if err := os.WriteFile(filepath.Join(dir, "kustomization.yaml"), []byte(overlay), 0o600); err != nil {

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"unicode/utf8"
+
+	"github.com/weftnet/weft/test/manual"
 )
 
 // codeWidth is the number of characters that docs/site.css fits into a code block, in a window of 1,366 pixels.
@@ -32,8 +34,6 @@ func TestOutputAndYAMLFitTheSite(t *testing.T) {
 }
 
 var (
-	codeBlock = regexp.MustCompile("(?m)^```(\\w*)\n((?s:.*?))^```|(?:^    .*\n\n*)+")
-	indent    = regexp.MustCompile(`(?m)^    `)
 	// shellStart matches a program with an argument, or the assignment of a variable.
 	shellStart = regexp.MustCompile(`^(?:#.*\n)*(?:[a-z.$][\w./-]* \S|\w+=)`)
 	// hereDocument matches the line that starts a here-document, and captures the word that ends it.
@@ -42,11 +42,8 @@ var (
 
 // linesThatMustFit returns the lines of a page's code blocks that are not commands.
 func linesThatMustFit(page string) (all []string) {
-	for _, m := range codeBlock.FindAllStringSubmatch(page, -1) {
-		language, text := m[1], m[2]
-		if !strings.HasPrefix(m[0], "```") {
-			text = indent.ReplaceAllString(m[0], "")
-		}
+	for _, block := range manual.Parse("", page).Blocks {
+		language, text := block.Language, block.Text
 		lines := strings.Split(strings.TrimRight(text, "\n"), "\n")
 		switch {
 		case strings.HasPrefix(text, "$ "):

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"sigs.k8s.io/yaml"
+
+	"github.com/weftnet/weft/test/manual"
 )
 
 // fluxAction is the install or upgrade section of a HelmRelease. It has no field for remediation, so a
@@ -24,11 +26,11 @@ type fluxAction struct {
 // on the nodes, and the second cancels a withdrawal. helm-controller takes the strategy of the action that
 // it tried last, and retries a failed install as an upgrade, so both actions need it.
 func TestFluxRetriesAndNeverRemediates(t *testing.T) {
-	page := sources(t, ".md")["docs/install.md"]
+	release := manual.Code(t, "install.md", "kind: HelmRelease")
 	want := fluxAction{CRDs: "Skip", DisableWait: true}
 	want.Strategy.Name = "RetryOnFailure"
 	for _, action := range []string{"install", "upgrade"} {
-		section := regexp.MustCompile(`(?m)^  ` + action + `:\n((?:    .*\n)+)`).FindStringSubmatch(page)
+		section := regexp.MustCompile(`(?m)^  ` + action + `:\n((?:    .*\n)+)`).FindStringSubmatch(release)
 		if section == nil {
 			t.Fatalf("the HelmRelease in docs/install.md has no %s section", action)
 		}

@@ -5,13 +5,12 @@ package lint_test
 
 import (
 	"fmt"
-	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/weftnet/weft/internal/rule"
+	"github.com/weftnet/weft/test/manual"
 )
 
 // vmDoc returns a VM whose interface, on the document's last line, has the given fields.
@@ -92,19 +91,16 @@ func TestNetworkStatusInTemplate(t *testing.T) {
 }
 
 func TestKubeVirtGuidePassesLint(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/guides/kubevirt.md")
-	if err != nil {
-		t.Fatal(err)
-	}
 	example := examples(t, "cluster/sriov-pool.yaml", "cluster/vm-vf.yaml")
 	documents := []string{example}
-	for _, block := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
+	for _, block := range manual.Page(t, "guides/kubevirt.md").Blocks {
 		switch {
-		case strings.HasPrefix(block[1], "apiVersion:"):
-			documents = append(documents, block[1])
-		case strings.Contains(block[1], "featureGates:"): // test/kubevirt checks it
-		case !strings.Contains(strings.Join(strings.Fields(example), " "), strings.Join(strings.Fields(block[1]), " ")):
-			t.Errorf("the guide quotes lines that vm-vf.yaml lacks:\n%s", block[1])
+		case block.Language != "yaml":
+		case strings.HasPrefix(block.Text, "apiVersion:"):
+			documents = append(documents, block.Text)
+		case strings.Contains(block.Text, "featureGates:"): // test/kubevirt checks it
+		case !strings.Contains(strings.Join(strings.Fields(example), " "), strings.Join(strings.Fields(block.Text), " ")):
+			t.Errorf("the guide quotes lines that vm-vf.yaml lacks:\n%s", block.Text)
 		}
 	}
 	text := strings.Join(documents, "---\n")

@@ -5,7 +5,7 @@ package main
 
 import (
 	"os"
-	"regexp"
+	"strings"
 	"testing"
 
 	"k8s.io/apimachinery/pkg/util/validation/field"
@@ -13,6 +13,8 @@ import (
 	"kubevirt.io/kubevirt/pkg/dra/admitter"
 	"kubevirt.io/kubevirt/pkg/virt-config/featuregate"
 	"sigs.k8s.io/yaml"
+
+	"github.com/weftnet/weft/test/manual"
 )
 
 // gates answers as a KubeVirt with this configuration does.
@@ -26,23 +28,22 @@ func (g gates) NetworkDevicesWithDRAGateEnabled() bool {
 	return g.on(featuregate.NetworkDevicesWithDRAGate)
 }
 
-// decode reads the YAML that the pattern's group matches in a file of the repository.
-func decode[T any](t *testing.T, file, pattern string) (object T) {
+func decode[T any](t *testing.T, text string) (object T) {
 	t.Helper()
-	text, err := os.ReadFile("../../../" + file)
-	m := regexp.MustCompile(pattern).FindSubmatch(text)
-	if m == nil {
-		t.Fatalf("%s has nothing of the form %s: %v", file, pattern, err)
-	}
-	if err := yaml.UnmarshalStrict(m[1], &object); err != nil {
+	if err := yaml.UnmarshalStrict([]byte(text), &object); err != nil {
 		t.Fatal(err)
 	}
 	return object
 }
 
 func TestGuideGatesAdmitTheExample(t *testing.T) {
-	kubeVirt := decode[v1.KubeVirt](t, "docs/guides/kubevirt.md", "```yaml\n(spec:\n[^`]*featureGates[^`]*)```")
-	vm := decode[v1.VirtualMachine](t, "examples/cluster/vm-vf.yaml", `(?s)\n---\n(.*)`)
+	kubeVirt := decode[v1.KubeVirt](t, manual.Code(t, "guides/kubevirt.md", "featureGates"))
+	example, err := os.ReadFile("../../../examples/cluster/vm-vf.yaml")
+	_, manifest, found := strings.Cut(string(example), "\n---\n")
+	if !found {
+		t.Fatalf("vm-vf.yaml has no second object: %v", err)
+	}
+	vm := decode[v1.VirtualMachine](t, manifest)
 	g := gates{kubeVirt.Spec.Configuration.DeveloperConfiguration}
 	if !g.on(featuregate.HostDevicesGate) {
 		t.Errorf("the guide does not turn on %s, which virt-api requires for hostDevices", featuregate.HostDevicesGate)

@@ -13,26 +13,26 @@ import (
 
 	"github.com/weftnet/weft/internal/host/pci"
 	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/manual"
 )
 
 // The guide's templates get a VF of the PF that they name, and a VF on the PCIe root of their GPU.
 func TestDRAGuideChoosesVFs(t *testing.T) {
-	const page = "guides/dra.md"
 	kube, ns := draCluster(t), lab.Namespace(t)
 	n := newNode(t, kube, "two-port-node") // ens1f0 sorts first, and its root has no GPU
 	n.host.AddPF("0000:31:00.0", "ens1f1", 8)
 	n.host.ChangeFunction("0000:31:00.0", func(f *pci.Function) { f.PCIeRoot = rootOf(4) })
 	n.start()
 	var config struct{ Spec json.RawMessage }
-	noError(t, yaml.Unmarshal([]byte(lab.Snippet(t, page, "ifName: ens1f1")), &config))
+	noError(t, yaml.Unmarshal([]byte(manual.Code(t, "guides/dra.md", "ifName: ens1f1")), &config))
 	n.configure(string(config.Spec))
 	n.offers("0000-03-10-0", "0000-03-10-2", "0000-03-10-4", "0000-03-10-6", "0000-31-10-0", "0000-31-10-2", "0000-31-10-4", "0000-31-10-6")
 	n.addGPUs(ns)
 	n.applyUntilEnd(ns, strings.Join([]string{
-		lab.Snippet(t, page, "kind: DeviceClass"),
-		lab.Snippet(t, page, "name: second-port"),
-		strings.Replace(lab.Snippet(t, page, "name: dpdk-app"), "sriov-claim", "second-port", 1),
-		lab.Snippet(t, page, "name: gpu-app"),
+		manual.Code(t, "guides/dra.md", "kind: DeviceClass"),
+		manual.Code(t, "guides/dra.md", "name: second-port"),
+		strings.Replace(manual.Code(t, "guides/dra.md", "name: dpdk-app"), "sriov-claim", "second-port", 1),
+		manual.Code(t, "guides/dra.md", "name: gpu-app"),
 	}, "---\n"))
 
 	for pod, devices := range map[string]int{"dpdk-app": 1, "gpu-app": 2} {

@@ -27,6 +27,7 @@ import (
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/manual"
 )
 
 const gpuDriver = "gpu.nvidia.com"
@@ -193,11 +194,14 @@ func TestDRAEightInfiniBandRails(t *testing.T) {
 	nics := gpuNICs("InfiniBand")
 	n.kernel = sysfsKernel{memory{n.host}, imitateSysfs(t, nics)}
 	n.start()
-	shown := regexp.MustCompile(`(?s)For InfiniBand, remove .*?\n\n(.*?)\n\n.*?\n\n(.*?)\n\n.*?\n\n(.*?)\n\n`).FindStringSubmatch(repoFile(t, "docs/guides/dra.md"))
-	if shown == nil {
-		t.Fatal("the guide has no configuration and selectors for InfiniBand")
+	configuration := manual.Section(t, "guides/dra.md", "InfiniBand").Blocks[0].Text
+	classSelector := manual.Code(t, "guides/dra.md", `linkLayer == "InfiniBand"`)
+	requestSelector := manual.Code(t, "guides/dra.md", "?rdmaName")
+	// indented makes a block as deep as the example's.
+	indented := func(block string, depth int) string {
+		return regexp.MustCompile(`(?m)^`).ReplaceAllString(strings.TrimSpace(block), strings.Repeat(" ", depth))
 	}
-	config, err := yaml.YAMLToJSON([]byte(shown[1]))
+	config, err := yaml.YAMLToJSON([]byte(configuration))
 	noError(t, err)
 	n.configure(string(config))
 	n.addGPUs(ns)
@@ -206,7 +210,7 @@ func TestDRAEightInfiniBandRails(t *testing.T) {
 	for _, edit := range []struct{ pattern, with string }{
 		{`---\napiVersion: k8s.cni.cncf.io/v1\n(\S.*\n| .*\n){6}`, ""},
 		{` +config:\n( +- .*\n)+`, ""},
-		{` +expression: >\n( +device.*\n)+`, "    " + strings.ReplaceAll(shown[2], "\n", "\n    ") + "\n"},
+		{` +expression: >\n( +device.*\n)+`, indented(classSelector, 8) + "\n"},
 	} {
 		edited := regexp.MustCompile(edit.pattern).ReplaceAllLiteralString(objects, edit.with)
 		if edited == objects {
@@ -214,7 +218,7 @@ func TestDRAEightInfiniBandRails(t *testing.T) {
 		}
 		objects = edited
 	}
-	byName := regexp.MustCompile(`(?m)^`).ReplaceAllString(shown[3], strings.Repeat(" ", 8)) // as deep as the example's
+	byName := indented(requestSelector, 12)
 	for i, nic := range nics {
 		byLink := regexp.MustCompile(` +selectors: \[.*"` + nic.name + `".*`)
 		objects = byLink.ReplaceAllLiteralString(objects, strings.Replace(byName, "mlx5_0", fmt.Sprint("mlx5_", i), 1))

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 
@@ -19,6 +20,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/manual"
 )
 
 // seedObjects returns Cilium's example manifests, with the pod's template name corrected.
@@ -35,17 +37,10 @@ func seedObjects(t *testing.T) (nodeConfig, rest string) {
 
 // The guide shows exactly the manifests that are tested here.
 func TestDRAPage(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/guides/dra.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	blocks := manual.Page(t, "guides/dra.md").Blocks
 	config, rest := seedObjects(t)
 	for _, object := range append([]string{config}, strings.Split(rest, "---\n")...) {
-		var shown strings.Builder
-		for line := range strings.Lines(strings.TrimSuffix(object, "\n")) {
-			shown.WriteString("    " + line)
-		}
-		if !strings.Contains(string(page), shown.String()) {
+		if !slices.ContainsFunc(blocks, func(b manual.Block) bool { return strings.Contains(b.Text, strings.TrimSpace(object)) }) {
 			t.Errorf("the page does not show\n%s", object)
 		}
 	}

@@ -9,7 +9,6 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -21,6 +20,7 @@ import (
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/manual"
 )
 
 // The README's first step on a cluster needs no Weft there, writes nothing, and prints the README's lines.
@@ -47,12 +47,11 @@ func TestReadmeDoctorBesideMultus(t *testing.T) {
 // readmeDoctor returns the arguments of the README's doctor command and its output, in which "…" is any text.
 func readmeDoctor(t *testing.T) (args, lines []string) {
 	t.Helper()
-	page, err := os.ReadFile("../../../README.md")
-	shown := regexp.MustCompile(`(?m)^    \$ bin/weft (doctor.*)\n((?:    .*\n){3,})`).FindStringSubmatch(string(page))
-	if shown == nil {
-		t.Fatalf("the README shows no output of doctor: %v", err)
+	shown := strings.Split(strings.TrimSpace(manual.Code(t, "../README.md", "$ bin/weft doctor")), "\n")
+	if len(shown) < 4 {
+		t.Fatalf("the README shows no output of doctor: %q", shown)
 	}
-	return strings.Fields(shown[1]), strings.Split(strings.TrimSpace(shown[2]), "\n")
+	return manual.Args(strings.TrimPrefix(shown[0], "$ ")), shown[1:]
 }
 
 // multusCluster starts an API server with the objects of a cluster that runs Multus. The shared one has Weft's CRDs.

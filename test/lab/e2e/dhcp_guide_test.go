@@ -13,6 +13,7 @@ import (
 
 	"github.com/weftnet/weft/internal/logs/logstest"
 	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/manual"
 )
 
 // docs/guides/dhcp.md works as written, with dnsmasq on a router outside the cluster.
@@ -22,8 +23,8 @@ func TestDHCPGuide(t *testing.T) {
 	r.addLAN(r.router, "eth1", "192.168.1.1")
 	r.serveDHCP()
 	r.run(installChart + "operator.replicas=1")
-	r.run(r.snippet("dhcpDaemon.enabled"))
-	r.pipe(r.snippet("kind: NetworkAttachmentDefinition"), "kubectl apply -f -")
+	r.run(manual.Code(t, "guides/dhcp.md", "dhcpDaemon.enabled"))
+	r.pipe(manual.Code(t, "guides/dhcp.md", "kind: NetworkAttachmentDefinition"), "kubectl apply -f -")
 	r.reservation()
 	r.defaultRoute()
 }
@@ -34,17 +35,12 @@ type dhcpRig struct {
 	log    logstest.Buffer // dnsmasq's
 }
 
-func (r *dhcpRig) snippet(text string) string {
-	r.t.Helper()
-	return lab.Snippet(r.t, "guides/dhcp.md", text)
-}
-
 // serveDHCP runs dnsmasq with the guide's reservation. By default it announces itself as the router.
 func (r *dhcpRig) serveDHCP() {
 	ctx, stop := context.WithCancel(r.ctx())
 	cmd := exec.CommandContext(ctx, "nsenter", "--net", "--target", strconv.Itoa(int(r.router)),
 		"dnsmasq", "--no-daemon", "--conf-file=-", "--port=0", "--leasefile-ro", "--no-ping", "--dhcp-range=192.168.1.100,192.168.1.199,12h")
-	cmd.Stdin = strings.NewReader(r.snippet("dhcp-host"))
+	cmd.Stdin = strings.NewReader(manual.Code(r.t, "guides/dhcp.md", "dhcp-host"))
 	cmd.Stderr = &r.log
 	if err := cmd.Start(); err != nil {
 		r.t.Fatal(err)
@@ -62,14 +58,14 @@ func (r *dhcpRig) reservation() {
 	const released = "DHCPRELEASE(eth1) 192.168.1.50 "
 	answers := func() {
 		r.run("kubectl rollout status deployment/reserved")
-		r.prints(r.snippet("kubectl exec"), "link/ether 02:00:00:00:00:50 …\ninet 192.168.1.50/24 …")
+		r.prints(manual.Code(r.t, "guides/dhcp.md", "kubectl exec"), "link/ether 02:00:00:00:00:50 …\ninet 192.168.1.50/24 …")
 		r.router.run(r.t, "busybox ping -c1 -W10 192.168.1.50")
 	}
 	moveTo := func(node *lab.Node) {
 		r.kubectl("patch", "deployment/reserved", "--patch", fmt.Sprintf(`{"spec": {"template": {"spec": {"nodeName": %q}}}}`, node.Name))
 		answers()
 	}
-	r.pipe(r.snippet("kind: Deployment"), "kubectl apply -f -")
+	r.pipe(manual.Code(r.t, "guides/dhcp.md", "kind: Deployment"), "kubectl apply -f -")
 	answers()
 	moveTo(r.cp.Nodes()[0])
 	r.logged(&r.log, released, 1)
@@ -104,15 +100,15 @@ func (r *dhcpRig) defaultRoute() {
 		r.prints("kubectl exec client -- nslookup -type=a kubernetes.default.svc.cluster.local", "Address: 10.96.0.1")
 	})
 
-	r.nad("office", r.snippet(`"priority"`))
+	r.nad("office", manual.Code(r.t, "guides/dhcp.md", `"priority"`))
 	withClient(func() {
 		route(farClient, toCluster)
 		reaches(other)
 		reaches("192.168.1.1")
 	})
 
-	r.pipe(r.snippet("kind: NetworkAttachmentDefinition"), "kubectl replace -f -")
-	r.run(r.snippet("clusterRoutes"))
+	r.pipe(manual.Code(r.t, "guides/dhcp.md", "kind: NetworkAttachmentDefinition"), "kubectl replace -f -")
+	r.run(manual.Code(r.t, "guides/dhcp.md", "clusterRoutes"))
 	withClient(func() {
 		reaches(farClient)
 		reaches(other)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/manual"
 )
 
 // TestHelmRemoval runs the Helm commands of the pages on installation, upgrade and removal.
@@ -16,33 +17,28 @@ func TestHelmRemoval(t *testing.T) {
 	needs(t, muchTime)
 	r := newRig(t)
 	r.bridgeNAD("bridge", "helm1", "10.92.0.0/24")
-	page := "install.md"
-	documented := func(prefix string) []string { return lab.Documented(t, page, prefix) }
-	helm := func(prefix string, more ...string) {
+	helm := func(command string, more ...string) {
 		t.Helper()
-		if _, err := r.cp.Helm(t.Context(), append(documented(prefix), more...)...); err != nil {
+		if _, err := r.cp.Helm(t.Context(), append(manual.Args(command), more...)...); err != nil {
 			t.Fatal(err)
 		}
 	}
 	r.withoutManifests()
 	defer r.reinstall()
 	r.shell("rm /opt/cni/bin/vrf")
-	helm("helm install", "--set=referencePlugins.enabled=true") // as the page advises for nodes that lack plugins
+	helm(manual.Command(t, "install.md", "helm install"), "--set=referencePlugins.enabled=true") // as the page advises for nodes that lack plugins
 	has(t, r.shell("CNI_COMMAND=VERSION /opt/cni/bin/vrf"), "supportedVersions")
-	page = "operations/upgrade.md"
-	helm("helm upgrade")
-	page = "install.md"
-	helm("helm test")
+	helm(manual.Command(t, "operations/upgrade.md", "helm upgrade"))
+	helm(manual.Command(t, "install.md", "helm test"))
 	r.step("the missing plugin is installed and helm test passes")
 
 	r.create("plain", "")
 	r.create("attached", "bridge")
 	attached := r.running("plain", "attached")
 	links := r.links(attached)
-	page = "operations/remove.md"
-	helm("helm upgrade") // withdraws Weft
+	helm(manual.Command(t, "operations/remove.md", "helm upgrade")) // withdraws Weft
 	r.wait("the log to name the attached pod", func() error {
-		out, err := r.cp.Kubectl(t.Context(), "", documented("kubectl -n kube-system logs")...)
+		out, err := r.cp.Kubectl(t.Context(), "", manual.Args(manual.Command(t, "operations/remove.md", "kubectl -n kube-system logs"))...)
 		if err == nil && !strings.Contains(out, "waiting for pod "+r.ns+"/attached") {
 			err = fmt.Errorf("log: %s", out)
 		}
@@ -60,7 +56,7 @@ func TestHelmRemoval(t *testing.T) {
 	r.remove("attached")
 	r.wait("the deleted pod's address to be released", func() error { return r.leftovers(r.get("plain"), later) })
 	reader := &manualRig{rig: r, sh: lab.NewShell(t, r.ns)}
-	reader.run(reader.command(page, "kubectl -n kube-system rollout"))
+	reader.run(manual.Command(t, "operations/remove.md", "kubectl -n kube-system rollout"))
 	reader.agentsGone()
 	// The running pod's record stays, because stopping looks the same as cancelling the removal.
 	uid := string(r.get("plain").UID)

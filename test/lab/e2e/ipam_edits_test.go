@@ -17,13 +17,14 @@ import (
 
 	"github.com/weftnet/weft/test/lab"
 	"github.com/weftnet/weft/test/lab/image"
+	"github.com/weftnet/weft/test/manual"
 )
 
 // TestIPAMEdits edits a NAD during rollouts on two nodes, and reads the addresses from the kernel.
 func TestIPAMEdits(t *testing.T) {
 	needs(t, twoNodes)
 	r := &editRig{newIPAMRig(t)}
-	r.follow("Enable IPAM")
+	r.follow(manual.Section(t, "guides/ipam.md", "Enable IPAM"))
 	r.command("kubectl rollout status daemonset/weft-agent --namespace=" + agentNamespace)
 	r.network(`"type":"host-local","subnet":"192.168.80.0/24"`)
 	r.deployment("web", "edited", 2)

@@ -6,10 +6,7 @@ package e2e_test
 import (
 	"cmp"
 	"fmt"
-	"os"
 	"os/exec"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -19,6 +16,7 @@ import (
 	"github.com/weftnet/weft/internal/ipam/lease"
 	"github.com/weftnet/weft/test/lab"
 	"github.com/weftnet/weft/test/lab/image"
+	"github.com/weftnet/weft/test/manual"
 )
 
 // ipamRig is a rig with two nodes and the chart installed.
@@ -51,32 +49,18 @@ func newIPAMRig(t *testing.T) *ipamRig {
 	return r
 }
 
-// follow applies the manifests and runs the commands under a heading of the guide. It returns each
-// command's output.
-func (r *ipamRig) follow(heading string) map[string]string {
+// follow applies the manifests and runs the commands of a section. It returns each command's output.
+func (r *ipamRig) follow(section manual.Part) map[string]string {
 	r.t.Helper()
-	return r.followIn("ipam.md", heading)
-}
-
-func (r *ipamRig) followIn(guide, heading string) map[string]string {
-	r.t.Helper()
-	page, err := os.ReadFile(filepath.Join(r.cp.Root(), "docs/guides", guide))
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	_, section, _ := strings.Cut(string(page), "\n## "+heading+"\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	section = strings.NewReplacer("eth1", "data", "busybox", image.BusyboxName,
-		"      containers:", "      terminationGracePeriodSeconds: 1\n      containers:").Replace(section)
-	blocks := regexp.MustCompile("(?ms)^```yaml\n(.*?)^```|^    ([^\n]+)").FindAllStringSubmatch(section, -1)
-	if len(blocks) == 0 {
-		r.t.Fatalf("the guide has nothing to run under %q", heading)
-	}
+	section = section.Replace("eth1", "data", "busybox", image.BusyboxName,
+		"      containers:", "      terminationGracePeriodSeconds: 1\n      containers:")
 	outputs := map[string]string{}
-	for _, block := range blocks {
-		if manifest, command := block[1], block[2]; manifest != "" {
-			lab.Apply(r.t, manifest, "--namespace="+r.ns)
-		} else {
+	for _, block := range section.Blocks {
+		if block.Language == "yaml" {
+			lab.Apply(r.t, block.Text, "--namespace="+r.ns)
+			continue
+		}
+		for _, command := range block.Commands() {
 			outputs[command] = r.command(command)
 		}
 	}

@@ -10,13 +10,15 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/weftnet/weft/test/manual"
 )
 
 // TestIPAM follows docs/guides/ipam.md on two nodes.
 func TestIPAM(t *testing.T) {
 	needs(t, twoNodes)
 	r := newIPAMRig(t)
-	r.follow("Enable IPAM")
+	r.follow(manual.Section(t, "guides/ipam.md", "Enable IPAM"))
 	r.command("kubectl rollout status daemonset/weft-agent --namespace=" + agentNamespace)
 	r.virtualMachine() // first, because a link with macvlan interfaces cannot join a bridge
 	peer := r.dualStack()
@@ -33,12 +35,12 @@ func TestIPAM(t *testing.T) {
 		}
 		return nil
 	})
-	r.follow("Turn IPAM off") // fails if Helm has deleted the CRD
+	r.follow(manual.Section(t, "guides/ipam.md", "Turn IPAM off")) // fails if Helm has deleted the CRD
 }
 
 // dualStack returns one of the guide's pods.
 func (r *ipamRig) dualStack() *corev1.Pod {
-	outputs := r.follow("Create a network")
+	outputs := r.follow(manual.Section(r.t, "guides/ipam.md", "Create a network"))
 	if pools := outputs["weft get pools"]; !regexp.MustCompile(`192\.168\.50\.0/24 .*239 +4 +235`).MatchString(pools) {
 		r.t.Errorf("want 4 of 239 addresses used:\n%s", pools)
 	}
@@ -64,7 +66,7 @@ func (r *ipamRig) dualStack() *corev1.Pod {
 }
 
 func (r *ipamRig) sticky(peer *corev1.Pod) {
-	outputs := r.follow("StatefulSets")
+	outputs := r.follow(manual.Section(r.t, "guides/ipam.md", "StatefulSets"))
 	old := r.get("db-0")
 	ips := r.ips(old)
 	has(r.t, outputs["kubectl get ipamclaim db-0.net1"], ips...)

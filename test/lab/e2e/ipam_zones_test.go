@@ -17,6 +17,7 @@ import (
 
 	"github.com/weftnet/weft/test/lab"
 	"github.com/weftnet/weft/test/lab/image"
+	"github.com/weftnet/weft/test/manual"
 )
 
 // TestIPAMZones runs examples/cluster/zones.yaml on two nodes whose NICs lead to different segments. Only a
@@ -24,7 +25,7 @@ import (
 func TestIPAMZones(t *testing.T) {
 	needs(t, twoNodes)
 	r := &zoneRig{newIPAMRig(t)}
-	r.follow("Enable IPAM")
+	r.follow(manual.Section(t, "guides/ipam.md", "Enable IPAM"))
 	r.command("kubectl rollout status daemonset/weft-agent --namespace=" + agentNamespace)
 	forward := r.router()
 	r.setZone(0, "a")
@@ -69,7 +70,7 @@ func TestIPAMZones(t *testing.T) {
 
 // knownAddresses follows the guide's section on claims that are made beforehand, and swaps two addresses.
 func (r *zoneRig) knownAddresses() {
-	r.follow("A known address for each ordinal")
+	r.follow(manual.Section(r.t, "guides/ipam.md", "A known address for each ordinal"))
 	chosen := []string{"192.168.50.10"}
 	r.awaitHolders(chosen, noHolder)
 	lab.Apply(r.t, `apiVersion: apps/v1

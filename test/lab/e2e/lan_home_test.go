@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/manual"
 )
 
 // The lab's management network is the reader's LAN.
@@ -81,15 +82,15 @@ func (r *homeRig) onNodes(script string) {
 
 // follow runs the blocks of a section: sh on the reader's machine, bash on each node, and yaml with kubectl apply.
 // The nodes must still be reachable afterwards.
-func (r *homeRig) follow(heading string) (out string) {
+func (r *homeRig) follow(section manual.Part) (out string) {
 	r.t.Helper()
-	for _, block := range r.lanBlocks(heading) {
-		switch language, text := block[1], block[2]; language {
+	for _, block := range section.Blocks {
+		switch text := block.Text; block.Language {
 		case "sh":
 			out = r.run(strings.ReplaceAll(text, homeExample, r.example))
 		case "bash":
 			r.onNodes(text)
-		default:
+		case "yaml": // an indented manifest only quotes the example's file
 			lab.Apply(r.t, r.edit(text, 0), "--namespace="+r.ns)
 		}
 	}

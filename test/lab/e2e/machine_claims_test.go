@@ -9,7 +9,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/weftnet/weft/test/binaries"
 	"github.com/weftnet/weft/test/lab"
 	"github.com/weftnet/weft/test/lab/vm"
+	"github.com/weftnet/weft/test/manual"
 )
 
 // Addresses, DPDK and whole NICs on a VM node, with the parameters that docs/guides/dra.md shows.
@@ -37,7 +37,7 @@ func TestWorkloadClaims(t *testing.T) {
 	lab.Apply(t, strings.Replace(config, "      filter:", "      allowVFIO: true\n      filter:", 1))
 	r.offers(1, "0000-00-14-0", "0000-00-14-2", "0000-00-14-4", "0000-00-14-6")
 	_, r.links = r.vfs()
-	lab.Apply(t, objects+"---\n"+template("static", sriovClass, guideParameters(t, "Addresses"))+template("dpdk", sriovClass, guideParameters(t, "DPDK"))+
+	lab.Apply(t, objects+"---\n"+template("static", sriovClass, claimParameters(t, manual.Section(t, "guides/dra.md", "Addresses")))+template("dpdk", sriovClass, claimParameters(t, manual.Section(t, "guides/dra.md", "DPDK")))+
 		template("peer", sriovClass, `{podIfName: net1, ipv4Addr: 192.0.2.1/24, ipv6Addr: "2001:db8::1/64"}`), "--namespace="+r.ns)
 	r.part("addresses", r.staticAddresses)
 	r.part("leased addresses", func() { r.leasedAddresses(sriovClass) })
@@ -45,15 +45,16 @@ func TestWorkloadClaims(t *testing.T) {
 	r.part("whole NIC", r.wholeNIC)
 }
 
-// guideParameters returns the first example under a heading of the guide, as one line of YAML.
-func guideParameters(t *testing.T, heading string) string {
+// claimParameters returns the first parameters in a section, as one line of YAML.
+func claimParameters(t *testing.T, section manual.Part) string {
 	t.Helper()
-	page, err := os.ReadFile("../../../docs/guides/dra.md")
-	example := regexp.MustCompile(`(?s)# ` + heading + `\n.*?    parameters:\n(.*?)\n\n`).FindSubmatch(page)
-	if example == nil {
-		t.Fatalf("the guide has no parameters under %q: %v", heading, err)
+	for _, block := range section.Blocks {
+		if parameters, ok := strings.CutPrefix(block.Text, "parameters:\n"); ok {
+			return "{" + strings.ReplaceAll(strings.TrimSpace(parameters), "\n", ",") + "}"
+		}
 	}
-	return "{" + strings.ReplaceAll(string(example[1]), "\n", ",") + "}"
+	t.Fatalf("%s has no parameters", section.Name)
+	return ""
 }
 
 func defaultCapabilities(pod *corev1.Pod) { pod.Spec.Containers[0].SecurityContext = nil }

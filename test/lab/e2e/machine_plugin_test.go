@@ -17,6 +17,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/manual"
 )
 
 // The recipes of docs/guides/dra.md for the SR-IOV device plugin carry traffic. That plugin, sriov-cni and
@@ -65,11 +66,6 @@ type pluginRig struct {
 	vm *machineRig
 }
 
-func (r *pluginRig) snippet(text string) string {
-	r.t.Helper()
-	return lab.Snippet(r.t, "guides/dra.md", text)
-}
-
 // compile builds a static program with a go command, and returns it in the form that install takes.
 func (r *pluginRig) compile(name, module, verb string, args ...string) map[string]string {
 	r.t.Helper()
@@ -98,10 +94,10 @@ func (r *pluginRig) offer(resource pluginResource, devices ...string) {
 // offerVFs creates the guide's VFs and returns them by resource. The VM has one PF, so each resource gets
 // half of its VFs.
 func (r *pluginRig) offerVFs() [][]string {
-	create, _, _ := strings.Cut(r.snippet("sriov_numvfs"), "\n")
+	create, _, _ := strings.Cut(manual.Code(r.t, "guides/dra.md", "sriov_numvfs"), "\n")
 	r.vm.on(create)
 	vfs := strings.Fields(r.vm.on("for vf in /sys/class/net/" + lab.PF + "/device/virtfn*; do basename $(readlink $vf); done"))
-	manifest := r.snippet("kind: ConfigMap")
+	manifest := manual.Code(r.t, "guides/dra.md", "kind: ConfigMap")
 	r.pipe(manifest, "kubectl apply --dry-run=server -f -")
 	var object corev1.ConfigMap
 	if err := yaml.UnmarshalStrict([]byte(manifest), &object); err != nil {
@@ -121,10 +117,10 @@ func (r *pluginRig) offerVFs() [][]string {
 // bondedVFs starts the pod with one VF and the pod with a bond. A connection between them outlasts the
 // bond's active VF.
 func (r *pluginRig) bondedVFs(offered [][]string) {
-	for _, pod := range []string{"sriov-pod", "bonded"} {
-		r.pipe(r.snippet("name: "+pod), "kubectl apply -f -")
-		r.running(pod)
-	}
+	r.pipe(manual.Code(r.t, "guides/dra.md", "name: sriov-pod"), "kubectl apply -f -")
+	r.running("sriov-pod")
+	r.pipe(manual.Code(r.t, "guides/dra.md", "name: bonded"), "kubectl apply -f -")
+	r.running("bonded")
 	address := r.reportedAddress("bonded", "bond0")
 	devices := r.reportedDevices("bonded")
 	if !slices.Contains(offered[0], devices["net1"]) || !slices.Contains(offered[1], devices["net2"]) {
@@ -132,7 +128,7 @@ func (r *pluginRig) bondedVFs(offered [][]string) {
 	}
 	r.healthy("sriov-pod", "bonded")
 
-	active := r.snippet("/proc/net/bonding")
+	active := manual.Code(r.t, "guides/dra.md", "/proc/net/bonding")
 	r.prints(active, "Currently Active Slave: net1")
 	r.exec("bonded", "sh", "-c", "nc -ll -p 7 -e cat </dev/null >/dev/null 2>&1 &")
 	r.prints("kubectl exec sriov-pod -- sh -c 'echo hello | nc "+address+" 7'", "hello")
@@ -155,20 +151,20 @@ func (r *pluginRig) bondedVFs(offered [][]string) {
 // testpmdOnNIC binds the VM's whole NIC, pings testpmd from the other node, and gives the NIC back.
 func (r *pluginRig) testpmdOnNIC() {
 	nic := strings.TrimSpace(r.vm.on("basename $(readlink /sys/class/net/" + lab.PF + "/device)"))
-	r.vm.on(driverctl + strings.Replace(r.snippet("driverctl"), "0000:00:06.0", nic, 1))
+	r.vm.on(driverctl + strings.Replace(manual.Code(r.t, "guides/dra.md", "driverctl"), "0000:00:06.0", nic, 1))
 	r.restartKubelet(r.node)
 	// A starting kubelet deletes the sockets of device plugins. It reports the hugepages after that.
 	r.prints("kubectl describe node "+seedNode+" | grep hugepages", "hugepages-2Mi: 128Mi")
 	var resource pluginResource
-	if err := json.Unmarshal([]byte(r.snippet(`"drivers"`)), &resource); err != nil {
+	if err := json.Unmarshal([]byte(manual.Code(r.t, "guides/dra.md", `"drivers"`)), &resource); err != nil {
 		r.t.Fatal(err)
 	}
 	r.offer(resource, nic)
-	r.pipe(r.snippet("name: testpmd"), "kubectl apply -f -")
+	r.pipe(manual.Code(r.t, "guides/dra.md", "name: testpmd"), "kubectl apply -f -")
 	r.running("peer", "testpmd")
 	r.prints("kubectl exec peer -- ping -c1 -W5 "+r.reportedAddress("testpmd", "net1"), "… 1 packets received …")
-	r.prints(r.snippet("grep PCIDEVICE_"), "PCIDEVICE_INTEL_COM_DPDK="+nic)
-	has(r.t, r.run(r.snippet("jsonpath")), "device-info", nic)
+	r.prints(manual.Code(r.t, "guides/dra.md", "grep PCIDEVICE_"), "PCIDEVICE_INTEL_COM_DPDK="+nic)
+	has(r.t, r.run(manual.Code(r.t, "guides/dra.md", "jsonpath")), "device-info", nic)
 	r.healthy("testpmd")
 	r.deletePods()
 	r.vm.on(driverctl + fmt.Sprintf("driverctl set-override %s igb; /usr/bin/ip link set $(ls /sys/bus/pci/devices/%[1]s/net) name %s up", nic, lab.PF))

@@ -6,7 +6,6 @@ package e2e_test
 import (
 	"context"
 	"fmt"
-	"os"
 	"path"
 	"path/filepath"
 	"regexp"
@@ -90,18 +89,6 @@ func (r *rig) load(i image.Image) {
 	if err := r.cp.LoadImage(r.t.Context(), archive); err != nil {
 		r.t.Fatal(err)
 	}
-}
-
-// between returns the part of a page in docs/ from one heading up to another, or to the end.
-func (r *manualRig) between(page, from, to string) string {
-	r.t.Helper()
-	text, err := os.ReadFile(filepath.Join(r.cp.Root(), "docs", page))
-	_, rest, begins := strings.Cut(string(text), "# "+from+"\n")
-	part, _, ends := strings.Cut(rest, "# "+to+"\n")
-	if !begins || !ends && to != "" {
-		r.t.Fatalf("docs/%s lacks the heading %q or %q: %v", page, from, to, err)
-	}
-	return part
 }
 
 func (r *manualRig) attempt(script string) (string, error) {

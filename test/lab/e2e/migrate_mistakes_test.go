@@ -6,6 +6,8 @@ package e2e_test
 import (
 	"strings"
 	"testing"
+
+	"github.com/weftnet/weft/test/manual"
 )
 
 func withEachMultus(t *testing.T, scenario func(*guideRig)) {
@@ -41,7 +43,7 @@ func TestMigrationOrdinaryInstall(t *testing.T) {
 
 func (r *guideRig) installBesideMultus() {
 	r.t.Helper()
-	if out, err := r.attempt("CHART=" + r.chart + "\n" + r.command("install.md", "helm install") + " --timeout=5s"); err == nil {
+	if out, err := r.attempt("CHART=" + r.chart + "\n" + manual.Command(r.t, "install.md", "helm install") + " --timeout=5s"); err == nil {
 		r.t.Fatalf("Helm must time out while Multus has the nodes:\n%s", out)
 	}
 	r.doctorNamesAllNodes("replace Multus with the steps")
@@ -62,7 +64,7 @@ func TestMigrationMultusCallsWeft(t *testing.T) {
 		r.uninstallOnly()
 		r.create("waiting", "", withGracePeriod)
 		r.doctorNamesLeftover(r.rig)
-		r.asReader(r.command("operations/remove.md", "helm install"))
+		r.asReader(manual.Command(t, "operations/remove.md", "helm install"))
 		r.running("waiting")
 		r.removeUnderMultus("waiting")
 		r.finishRemoval()
@@ -86,7 +88,7 @@ func (r *guideRig) installBeforeMultus() {
 	r.t.Helper()
 	r.run("kubectl -n kube-system delete daemonset kube-multus-ds --cascade=foreground")
 	r.onAllNodes("rm -f " + multusFiles)
-	r.asReader(r.command("install.md", "helm install"))
+	r.asReader(manual.Command(r.t, "install.md", "helm install"))
 	r.onAllNodes("test -s " + publishedConf)
 	r.applyMultus()
 	r.doctorNamesAllNodes("Multus has taken Weft's file for its primary network")
@@ -134,7 +136,7 @@ func TestMigrationCanaryRollback(t *testing.T) {
 		second := r.nodes()[1]
 		r.readSteps()
 		r.follow("values")
-		r.asReader(r.command(migrationGuide, "kubectl label node"))
+		r.asReader(manual.Command(t, "migrate/multus.md", "kubectl label node"))
 		r.switchToWeft()
 		r.restartMultus()
 		r.run("helm rollback weft -n kube-system")
@@ -143,7 +145,7 @@ func TestMigrationCanaryRollback(t *testing.T) {
 		second.create("waiting", "data", withGracePeriod)
 		r.doctorNamesLeftover(second)
 
-		r.asReader(r.command(migrationGuide, "kubectl -n kube-system get daemonset"))
+		r.asReader(manual.Command(t, "migrate/multus.md", "kubectl -n kube-system get daemonset"))
 		r.finishRemoval()
 		second.hasNetworks(r.running("waiting"), 1)
 		r.attaches(multusDir, "waiting", r.nodes()...)
@@ -175,13 +177,13 @@ func (r *guideRig) uninstallOnly() {
 
 func (r *guideRig) withdrawAndUninstall() {
 	r.t.Helper()
-	r.asReader(r.command("operations/remove.md", "helm upgrade"))
+	r.asReader(manual.Command(r.t, "operations/remove.md", "helm upgrade"))
 	r.finishRemoval()
 }
 
 func (r *guideRig) finishRemoval() {
 	r.t.Helper()
-	r.run(r.command("operations/remove.md", "kubectl -n kube-system rollout"))
+	r.run(manual.Command(r.t, "operations/remove.md", "kubectl -n kube-system rollout"))
 	r.agentsGone()
 }
 

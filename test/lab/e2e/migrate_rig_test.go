@@ -20,12 +20,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/manual"
 )
 
 const (
 	whereaboutsConfig = `{"cniVersion":"0.3.1","type":"macvlan","master":"data","mode":"bridge","ipam":{"type":"whereabouts","range":"10.94.0.0/24"}}`
 	weftRecords       = "/var/lib/weft/attachments"
-	migrationGuide    = "migrate/multus.md"
 	nadDefinition     = "crd/network-attachment-definitions.k8s.cni.cncf.io"
 )
 
@@ -115,21 +115,10 @@ func (r *guideRig) asReader(script string) string {
 	return r.run(fmt.Sprintf("CHART=%s NODE=%s\n%s", r.chart, r.node.Name, script))
 }
 
-// command returns the first command of a page that starts with prefix, with the lines that && joins to it.
-func (r *manualRig) command(page, prefix string) string {
-	r.t.Helper()
-	text, err := os.ReadFile(filepath.Join(r.cp.Root(), "docs", page))
-	found := regexp.MustCompile(`(?m)^    (` + regexp.QuoteMeta(prefix) + `(?:.*&&\n)*.*)$`).FindSubmatch(text)
-	if found == nil {
-		r.t.Fatalf("docs/%s has no command that starts with %q: %v", page, prefix, err)
-	}
-	return string(found[1])
-}
-
 // readSteps runs the guide's first command, which must find nothing to fix.
 func (r *guideRig) readSteps() {
 	r.t.Helper()
-	command := r.command(migrationGuide, "weft doctor")
+	command := manual.Command(r.t, "migrate/multus.md", "weft doctor")
 	printed := r.run(command)
 	var report struct {
 		Steps []struct {

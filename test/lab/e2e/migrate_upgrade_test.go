@@ -6,6 +6,8 @@ package e2e_test
 import (
 	"errors"
 	"strings"
+
+	"github.com/weftnet/weft/test/manual"
 )
 
 // releaseWithoutPolicies is 0.3.0, whose agent ignores policy.enabled.
@@ -21,7 +23,7 @@ spec: {podSelector: {}, policyTypes: [Ingress]}
 // upgradeAfterMigration checks that the manual's upgrade replaces the image, that a pinned image is
 // reported, and that the remedy works.
 func (r *guideRig) upgradeAfterMigration() {
-	const page, repository = "operations/upgrade.md", "localhost/weft/weft"
+	const repository = "localhost/weft/weft"
 	old, err := r.builder().Release(r.t.Context(), releaseWithoutPolicies)
 	if err == nil {
 		err = r.cp.LoadImage(r.t.Context(), old.Image)
@@ -43,20 +45,20 @@ func (r *guideRig) upgradeAfterMigration() {
 	r.startAttachedBy(weftRecords, "client", "server")
 
 	r.chart = r.packageChart("0.4.2", "next")
-	r.asReader(r.command(page, "helm show crds"))
-	if notes := upgrade(r.command(page, "helm upgrade"), "next"); strings.Contains(notes, "Warning") {
+	r.asReader(manual.Command(r.t, "operations/upgrade.md", "helm show crds"))
+	if notes := upgrade(manual.Command(r.t, "operations/upgrade.md", "helm upgrade"), "next"); strings.Contains(notes, "Warning") {
 		r.t.Errorf("want no warning in:\n%s", notes)
 	}
 	r.wantConnected("client", "server")
 
 	// The operator is left out, because the API server cannot reach its webhook without kube-proxy.
-	notes := upgrade(r.command(page, "helm upgrade")+" --set image.tag=0.3.0,policy.enabled=true,operator.enabled=false", "0.3.0")
+	notes := upgrade(manual.Command(r.t, "operations/upgrade.md", "helm upgrade")+" --set image.tag=0.3.0,policy.enabled=true,operator.enabled=false", "0.3.0")
 	has(r.t, notes, "image.tag is 0.3.0, but this chart is for version 0.4.2", "policy.enabled has no effect")
 	r.pipe(denyOnData, "kubectl apply -f -")
 	r.prints("weft doctor --cluster", "fault versions policy.enabled has no effect on "+r.node.Name+"…")
 	r.wantConnected("client", "server")
 
-	upgrade(r.command(page, "helm upgrade weft $CHART -n kube-system --reset-then-reuse-values --wait --set image."), "next")
+	upgrade(manual.Command(r.t, "operations/upgrade.md", "helm upgrade weft $CHART -n kube-system --reset-then-reuse-values --wait --set image."), "next")
 	r.wait("the policy to deny the connection", func() error {
 		if r.sendTCP(r.get("client"), r.get("server"), r.address(r.get("server"), "net1", "10.94.0."), 1) == nil {
 			return errors.New("it is still allowed")
@@ -66,7 +68,7 @@ func (r *guideRig) upgradeAfterMigration() {
 	r.wantHealthy(r.run("weft doctor --cluster"))
 
 	r.chart = r.packageChart("0.4.3", "dev") // the tag does not stay pinned
-	upgrade(r.command(page, "helm upgrade"), "dev")
+	upgrade(manual.Command(r.t, "operations/upgrade.md", "helm upgrade"), "dev")
 	r.run("kubectl delete multi-networkpolicies --all")
 	r.remove("client", "server")
 	r.wantOnly()

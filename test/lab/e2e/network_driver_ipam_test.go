@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/manual"
 )
 
 func TestClaimAddresses(t *testing.T) {
@@ -30,8 +31,8 @@ func TestClaimAddresses(t *testing.T) {
 
 // leasedAddresses runs two pods of one template with the guide's NAD and parameters.
 func (r *rig) leasedAddresses(class string) {
-	nad := lab.Snippet(r.t, "guides/dra.md", "name: storage")
-	lab.Apply(r.t, template("leased", class, guideParameters(r.t, "Leased addresses"))+nad, "--namespace="+r.ns)
+	nad := manual.Code(r.t, "guides/dra.md", "name: storage")
+	lab.Apply(r.t, template("leased", class, claimParameters(r.t, manual.Section(r.t, "guides/dra.md", "Leased addresses")))+nad, "--namespace="+r.ns)
 	pods := []string{"leased-a", "leased-b"}
 	for _, pod := range pods {
 		r.create(pod, "", claiming("leased"), defaultCapabilities, func(p *corev1.Pod) { p.Spec.NodeSelector = nil })

@@ -20,11 +20,10 @@ import (
 
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/manual"
 )
 
 const (
-	preparePage = "guides/prepare-nodes.md"
-
 	serverAddress = "192.168.1.10"
 	serverMAC     = "02:00:00:00:01:0a"
 	untagged      = 0
@@ -198,24 +197,27 @@ func (s *server) reboot() {
 const obstacleCheck = "bridge fdb show"
 
 // follow runs the blocks of a section that are meant for the server's manager. edits holds pairs of old and new text.
-func (s *server) follow(heading string, edits ...string) {
+func (s *server) follow(section manual.Part, edits ...string) {
 	s.t.Helper()
+	s.run(replaced(s.t, nodeScript(section, s.manager.name), edits...))
+}
+
+// nodeScript joins the blocks of a section that are meant for a network manager.
+func nodeScript(section manual.Part, manager string) string {
 	var script strings.Builder
-	for _, block := range guideBlocks(s.t, preparePage, heading) {
-		text := block[2]
-		forAll := !strings.Contains(text, "netplan") && !strings.Contains(text, "nmcli")
-		if !strings.Contains(text, obstacleCheck) && (forAll || strings.Contains(text, s.manager.name)) {
-			script.WriteString(text)
+	for _, block := range section.Blocks {
+		forAll := !strings.Contains(block.Text, "netplan") && !strings.Contains(block.Text, "nmcli")
+		if !strings.Contains(block.Text, obstacleCheck) && (forAll || strings.Contains(block.Text, manager)) {
+			script.WriteString(block.Text)
 		}
 	}
-	s.run(replaced(s.t, script.String(), edits...))
+	return script.String()
 }
 
 // obstacles returns what the page's check before a bridge prints.
 func (s *server) obstacles() string {
 	s.t.Helper()
-	block := guideBlocks(s.t, preparePage, "Create a bridge")[0][2]
-	has(s.t, block, obstacleCheck)
+	block := manual.Code(s.t, "guides/prepare-nodes.md", "bridge fdb show")
 	return s.run("set +e\n" + block + "true")
 }
 
@@ -225,11 +227,10 @@ func (s *server) dhcpClient() string {
 	return s.in(s.router, "grep ' "+serverAddress+" ' /tmp/leases | cut -d' ' -f5 | grep .")
 }
 
-// lanManifest returns the NAD with which a section of the LAN guide starts.
-func lanManifest(t *testing.T, heading string) string {
-	t.Helper()
-	nad, _, _ := strings.Cut(guideBlocks(t, lanPage, heading)[0][2], "---\n")
-	return nad
+// firstObject returns the manifest with which a section starts.
+func firstObject(section manual.Part) string {
+	object, _, _ := strings.Cut(section.Blocks[0].Text, "---\n")
+	return object
 }
 
 func (s *server) apply(manifest string) {
@@ -290,8 +291,8 @@ func (s *server) drain() {
 // startIoT starts the pod of iot.yaml, with the reader's edits.
 func (s *server) startIoT(edits ...string) *sitePod {
 	s.t.Helper()
-	s.apply(replaced(s.t, lanManifest(s.t, iotSection), edits...))
-	networks := regexp.MustCompile(`(?s)networks: \|\s*(\[.*?}])`).FindStringSubmatch(guideSection(s.t, lanPage, iotSection))[1]
+	s.apply(replaced(s.t, firstObject(manual.Section(s.t, "guides/lan.md", "Use a tagged VLAN")), edits...))
+	networks := regexp.MustCompile(`(?s)networks: \|\s*(\[.*?}])`).FindStringSubmatch(manual.Prose(s.t, "guides/lan.md", "Use a tagged VLAN"))[1]
 	pod := s.start("iot", networks, 20)
 	has(s.t, s.in(pod.Namespaces, "ip address show net1"), iotMAC, iotPod+"/24")
 	return pod

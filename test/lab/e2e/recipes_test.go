@@ -4,7 +4,6 @@
 package e2e_test
 
 import (
-	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -12,6 +11,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/manual"
 )
 
 // The recipes of the guides on pod networks, storage and overlays work as written.
@@ -19,7 +19,7 @@ func TestRecipes(t *testing.T) {
 	needs(t, twoNodes)
 	r := newManualRig(t, "eth1")
 	r.run(installChart + "operator.replicas=1")
-	r.paste("pod-networks.md", "Define a network")
+	r.paste(manual.Section(t, "guides/pod-networks.md", "Define a network"))
 	r.addressRecipes()
 	r.linkRecipes()
 	r.overlayRecipe()
@@ -30,33 +30,18 @@ func TestRecipes(t *testing.T) {
 // networkWorks is the verdict of weft check network.
 const networkWorks = "works between these 2 nodes"
 
-// snippet is a fenced code block of a guide.
-type snippet struct{ language, text string }
-
-// snippets returns the fenced blocks of a guide's section. replace holds pairs of the guide's text and the lab's.
-func (r *manualRig) snippets(guide, heading string, replace ...string) (all []snippet) {
-	r.t.Helper()
-	for _, block := range guideBlocks(r.t, "guides/"+guide, heading) {
-		all = append(all, snippet{block[1], strings.NewReplacer(replace...).Replace(labImages(block[2]))})
-	}
-	if len(all) == 0 {
-		r.t.Fatalf("docs/guides/%s has no fenced block under %q", guide, heading)
-	}
-	return all
-}
-
 // paste runs the blocks of a section: sh on the reader's machine, bash on each node, and yaml with kubectl apply.
-// It returns the output of the last sh block.
-func (r *manualRig) paste(guide, heading string, replace ...string) (out string) {
+// It returns the output of the last sh block. replace holds pairs of the guide's text and the lab's.
+func (r *manualRig) paste(section manual.Part, replace ...string) (out string) {
 	r.t.Helper()
-	for _, s := range r.snippets(guide, heading, replace...) {
-		switch s.language {
+	for _, block := range section.Replace(replace...).Blocks {
+		switch text := labImages(block.Text); block.Language {
 		case "sh":
-			out = r.run(s.text)
+			out = r.run(text)
 		case "bash":
-			r.onEachNode(s.text)
+			r.onEachNode(text)
 		default:
-			r.pipe(s.text, "kubectl apply --warnings-as-errors -f -")
+			r.pipe(text, "kubectl apply --warnings-as-errors -f -")
 		}
 	}
 	return out
@@ -70,10 +55,10 @@ func (r *manualRig) onEachNode(script string) {
 }
 
 // pastedNetworks returns the networks annotation in the first block of a section.
-func (r *manualRig) pastedNetworks(guide, heading string, replace ...string) string {
+func (r *manualRig) pastedNetworks(section manual.Part, replace ...string) string {
 	r.t.Helper()
 	var meta metav1.ObjectMeta
-	if err := yaml.UnmarshalStrict([]byte(r.snippets(guide, heading, replace...)[0].text), &meta); err != nil {
+	if err := yaml.UnmarshalStrict([]byte(section.Replace(replace...).Blocks[0].Text), &meta); err != nil {
 		r.t.Fatal(err)
 	}
 	return meta.Annotations[networksAnnotation]
@@ -87,18 +72,17 @@ func (r *manualRig) startOnSecondNode(name, networks string) *corev1.Pod {
 }
 
 func (r *manualRig) addressRecipes() {
-	const guide = "pod-networks.md"
-	r.startOnSecondNode("fixed", r.pastedNetworks(guide, "Give a pod a fixed address"))
+	r.startOnSecondNode("fixed", r.pastedNetworks(manual.Section(r.t, "guides/pod-networks.md", "Give a pod a fixed address")))
 	r.prints("kubectl exec fixed -- ip address show net1", "link/ether 02:00:00:00:0c:c8 …\ninet 10.12.0.200/24 …")
 
 	other := *r.rig
 	other.ns = lab.Namespace(r.t)
-	other.create("visitor", r.pastedNetworks(guide, "Use one network in every namespace", "default/", r.ns+"/"))
+	other.create("visitor", r.pastedNetworks(manual.Section(r.t, "guides/pod-networks.md", "Use one network in every namespace"), "default/", r.ns+"/"))
 	other.running("visitor")
 	other.exec("visitor", "ping", "-c1", "-W5", "10.12.0.200")
 	other.remove("visitor")
 
-	r.paste(guide, "Read the address inside the pod")
+	r.paste(manual.Section(r.t, "guides/pod-networks.md", "Read the address inside the pod"))
 	address := r.address(r.running("server"), "net1", "10.12.0.")
 	r.prints("kubectl exec fixed -- timeout 5 wget -qO- http://"+address+":8080/", address)
 	r.prints("kubectl exec server -- cat /etc/networks.d/status.json", `… "`+address+`" …`)
@@ -106,13 +90,12 @@ func (r *manualRig) addressRecipes() {
 }
 
 func (r *manualRig) linkRecipes() {
-	const guide = "pod-networks.md"
 	r.shell("ip link add eth2 type veth peer name eth2-switch && ip link set eth2-switch up")
 	defer r.shell("ip link delete eth2-switch")
-	r.paste(guide, "Route other subnets through the network")
-	r.paste(guide, "An interface without an address")
-	r.paste(guide, "Set sysctls, the MTU or a bandwidth limit")
-	r.paste(guide, "Give a pod a whole NIC")
+	r.paste(manual.Section(r.t, "guides/pod-networks.md", "Route other subnets through the network"))
+	r.paste(manual.Section(r.t, "guides/pod-networks.md", "An interface without an address"))
+	r.paste(manual.Section(r.t, "guides/pod-networks.md", "Set sysctls, the MTU or a bandwidth limit"))
+	r.paste(manual.Section(r.t, "guides/pod-networks.md", "Give a pod a whole NIC"))
 	r.create("links", "routed,raw,tuned,whole", func(p *corev1.Pod) {
 		p.Spec.Containers[0].SecurityContext = &corev1.SecurityContext{Capabilities: &corev1.Capabilities{Add: []corev1.Capability{"NET_ADMIN"}}}
 	})
@@ -146,7 +129,7 @@ func (r *manualRig) crossesNodes(networks, link, subnet, mtu string) {
 func (r *manualRig) overlayRecipe() {
 	nodes := r.cp.Nodes()
 	defer r.onEachNode("ip link delete vx-overlay; ip link delete br-overlay")
-	out := r.paste("overlay.md", "Build a private network with VXLAN", "192.168.1.10", nodes[0].Address, "192.168.1.11", nodes[1].Address)
+	out := r.paste(manual.Section(r.t, "guides/overlay.md", "Build a private network with VXLAN"), "192.168.1.10", nodes[0].Address, "192.168.1.11", nodes[1].Address)
 	has(r.t, out, networkWorks)
 	r.crossesNodes("overlay", "net1", "10.90.0.", "1450")
 	r.remove("near", "far")
@@ -154,10 +137,9 @@ func (r *manualRig) overlayRecipe() {
 
 // cloudRecipe uses macvlan, because the host's kernel may lack ipvlan.
 func (r *manualRig) cloudRecipe() {
-	const guide, heading = "overlay.md", "Use addresses that the cloud assigned"
-	r.lints(r.snippets(guide, heading)[0].text)
+	r.lints(manual.Section(r.t, "guides/overlay.md", "Use addresses that the cloud assigned").Blocks[0].Text)
 	nodes := r.cp.Nodes()
-	out := r.paste(guide, heading, "ipvlan", "macvlan", "node-1", nodes[0].Name, "node-2", nodes[1].Name)
+	out := r.paste(manual.Section(r.t, "guides/overlay.md", "Use addresses that the cloud assigned"), "ipvlan", "macvlan", "node-1", nodes[0].Name, "node-2", nodes[1].Name)
 	has(r.t, out, networkWorks)
 	r.crossesNodes("cloud", "net1", "10.0.8.", "1500")
 	r.prints("kubectl exec near -- ip -4 address show net1 | grep -E 'inet 10.0.8.(1[6-9]|2[0-9]|3[01])/'", "inet …")
@@ -172,7 +154,6 @@ func (r *manualRig) lints(manifest string) {
 
 // storageRecipes requests the network as Longhorn does. The lab has neither Longhorn, Rook nor sriov-cni.
 func (r *manualRig) storageRecipes() {
-	const guide = "storage.md"
 	setSwitchMTU := func(mtu string) {
 		for _, node := range r.cp.Nodes() {
 			if err := r.cp.Script(r.ctx(), "ip link set data-"+node.Name+" mtu "+mtu); err != nil {
@@ -183,7 +164,7 @@ func (r *manualRig) storageRecipes() {
 	setSwitchMTU("9000")
 	defer setSwitchMTU("1500")
 	defer r.onEachNode("ip link delete san-node || true; ip link set eth1 mtu 1500; sysctl -w net.ipv4.conf.eth1.arp_ignore=0")
-	has(r.t, r.paste(guide, "Create the network", "default", r.ns), networkWorks)
+	has(r.t, r.paste(manual.Section(r.t, "guides/storage.md", "Create the network"), "default", r.ns), networkWorks)
 	r.crossesNodes(`[{"namespace": "`+r.ns+`", "name": "san", "interface": "lhnet1"}]`, "lhnet1", "192.168.80.", "9000")
 	near := r.get("near")
 	if status := r.status(near); len(status) != 2 || status[1].Name != r.ns+"/san" {
@@ -192,10 +173,10 @@ func (r *manualRig) storageRecipes() {
 
 	for i, node := range r.cp.Nodes() {
 		address := []string{"192.168.80.10", "192.168.80.11"}[i]
-		netns(node.PID()).run(r.t, r.snippets(guide, "Let the nodes use the network", "192.168.80.10", address)[0].text)
+		netns(node.PID()).run(r.t, manual.Section(r.t, "guides/storage.md", "Let the nodes use the network").Replace("192.168.80.10", address).Blocks[0].Text)
 	}
 	r.onEachNode("busybox ping -c1 -W5 -s 8972 " + r.address(near, "lhnet1", "192.168.80."))
 	r.remove("near", "far")
 
-	r.lints(r.snippets(guide, "Jumbo frames")[0].text)
+	r.lints(manual.Section(r.t, "guides/storage.md", "Jumbo frames").Blocks[0].Text)
 }

@@ -7,20 +7,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/manual"
 )
 
 const (
-	troubleshootingPage = "operations/troubleshooting.md"
-	routerV4, routerV6  = "192.168.1.1", "fd00:76::1"
+	routerV4, routerV6 = "192.168.1.1", "fd00:76::1"
 )
 
 // troubleRig is one node whose link eth1 leads to a LAN with a router.
@@ -43,8 +41,8 @@ func TestTroubleshootingPage(t *testing.T) {
 	defer r.kubectl("delete", "pods", "--all")
 
 	r.create("web", "lan")
-	example := r.shown("```text\n\\$ (.*)\n([^`]+)```")
-	r.prints(example[1], example[2])
+	command, output, _ := strings.Cut(manual.Code(t, "operations/troubleshooting.md", "$ weft explain pod"), "\n")
+	r.prints(strings.TrimPrefix(command, "$ "), output)
 	r.remove("web")
 
 	r.duplicateAddresses()
@@ -56,10 +54,10 @@ func TestTroubleshootingPage(t *testing.T) {
 // shown returns the submatches of a pattern in the page.
 func (r *troubleRig) shown(pattern string) []string {
 	r.t.Helper()
-	page, err := os.ReadFile(filepath.Join(r.cp.Root(), "docs", troubleshootingPage))
-	found := regexp.MustCompile(pattern).FindStringSubmatch(string(page))
+	page := manual.Page(r.t, "operations/troubleshooting.md")
+	found := regexp.MustCompile(pattern).FindStringSubmatch(page.Text)
 	if found == nil {
-		r.t.Fatalf("docs/%s has nothing that matches %s: %v", troubleshootingPage, pattern, err)
+		r.t.Fatalf("%s has nothing that matches %s", page.Name, pattern)
 	}
 	return found
 }
@@ -78,8 +76,8 @@ func (r *troubleRig) restart(plugins string) {
 func (r *troubleRig) lookInside(own, peer string) (out string) {
 	r.t.Helper()
 	const finished = "finished"
-	commands := r.shown(`    ip address .*\n(?:    .*\n)+`)[0]
-	script := fmt.Sprintf("%s -c '%secho %s'", r.command(troubleshootingPage, "kubectl debug"), commands, finished)
+	commands := manual.Code(r.t, "operations/troubleshooting.md", "OWN_ADDRESS")
+	script := fmt.Sprintf("%s -c '%secho %s'", manual.Command(r.t, "operations/troubleshooting.md", "kubectl debug"), commands, finished)
 	r.run(strings.NewReplacer(" -it ", " --container=debugger ", "POD", "web", "PEER", peer, "OWN_ADDRESS", own).Replace(script))
 	r.wait("the debug container to finish", func() (err error) {
 		out, err = r.attempt("kubectl logs web --container=debugger")
@@ -187,7 +185,7 @@ func (r *troubleRig) sourceFromSLAAC() {
 	}
 
 	r.remove("web")
-	r.pipe(r.shown("```yaml\n([^`]+)```")[1], "kubectl apply -f -")
+	r.pipe(manual.Code(r.t, "operations/troubleshooting.md", "kind: NetworkAttachmentDefinition"), "kubectl apply -f -")
 	r.create("web", "tuned", withGracePeriod)
 	has(r.t, r.inNetwork(r.running("web"), "cat", "/proc/sys/net/ipv4/ip_forward", "/proc/sys/net/ipv6/conf/net1/autoconf"), "1\n0\n")
 }

@@ -4,8 +4,9 @@
 package e2e_test
 
 import (
-	"regexp"
 	"testing"
+
+	"github.com/weftnet/weft/test/manual"
 )
 
 // Every step of docs/tutorial.md after the cluster exists works as written and prints what the page shows.
@@ -17,12 +18,14 @@ func TestTutorial(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	steps := r.between("tutorial.md", "2. Install Weft", "Clean up")
-	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```\n(?:\n```text\n(.*?)```)?").FindAllStringSubmatch(steps, -1) {
-		if script, output := block[1], block[2]; output == "" {
-			r.run(script)
-		} else {
-			r.prints(script, output)
+	blocks := manual.Between(t, "tutorial.md", "2. Install Weft", "Clean up").Blocks
+	for i, block := range blocks {
+		switch {
+		case block.Language != "sh":
+		case i+1 < len(blocks) && blocks[i+1].Language == "text":
+			r.prints(block.Text, blocks[i+1].Text)
+		default:
+			r.run(block.Text)
 		}
 	}
 	first, second := r.get("web-0"), r.get("web-1")

@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/manual"
 )
 
 // This follows docs/guides/services.md on two nodes whose data links have different names.
@@ -34,7 +35,7 @@ func TestUnlikeNodes(t *testing.T) {
 	}
 	unbound := func(p *corev1.Pod) { p.Spec.NodeName = "" }
 	onSecond := func(p *corev1.Pod) { p.Spec.NodeSelector = map[string]string{corev1.LabelHostname: nodes[1].Name} }
-	r.followIn("services.md", "Example")
+	r.follow(manual.Section(t, "guides/services.md", "Example"))
 	label := "host-link.weftnet.github.io/" + r.ns + ".apps"
 	r.labelled(label+"=true", nodes[0].Name+" "+nodes[1].Name)
 

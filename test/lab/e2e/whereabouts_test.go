@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -21,6 +20,7 @@ import (
 
 	"github.com/weftnet/weft/test/lab"
 	"github.com/weftnet/weft/test/lab/image"
+	"github.com/weftnet/weft/test/manual"
 )
 
 const whereaboutsModule = "github.com/k8snetworkplumbingwg/whereabouts"
@@ -36,7 +36,7 @@ func TestWhereaboutsTakeover(t *testing.T) {
 	r.wantHolders(false)
 	r.step("without the opt-in, whereabouts allocates")
 
-	r.must(r.guide("1. Prepare the agents"))
+	r.must(r.guide(manual.Section(t, "migrate/whereabouts.md", "1. Prepare the agents")))
 	r.agentReady()
 	r.startPod("old-c", "narrow,sliced")
 	r.wantEntries()
@@ -44,9 +44,9 @@ func TestWhereaboutsTakeover(t *testing.T) {
 	old := r.get("old-a")
 	addresses := r.kernelAddresses(old)
 
-	r.churnDuring("2. Import")
+	r.churnDuring(manual.Section(t, "migrate/whereabouts.md", "2. Import"))
 	r.startPod("weft-a", "narrow,named,sliced")
-	r.must(r.guide("3. Remove whereabouts"))
+	r.must(r.guide(manual.Section(t, "migrate/whereabouts.md", "3. Remove whereabouts")))
 	r.shell("mv /opt/cni/bin/whereabouts /tmp/")
 	r.remove("old-b")
 	r.startPod("weft-b", "wide,named")
@@ -57,7 +57,7 @@ func TestWhereaboutsTakeover(t *testing.T) {
 	r.step("Weft allocates, and has released the imported addresses of deleted pods")
 
 	r.startReconciler("@every 24h")
-	r.churnDuring("Go back")
+	r.churnDuring(manual.Section(t, "migrate/whereabouts.md", "Go back"))
 	r.startPod("back", "wide,named,sliced")
 	r.remove("old-c", "weft-b")
 	// The periodic run can free the address of a starting pod, so it waits until the churn is over.
@@ -158,17 +158,10 @@ func (r *takeoverRig) startReconciler(schedule string) {
 	r.kubectl("rollout", "status", "--timeout=3m", "daemonset/whereabouts")
 }
 
-// guide runs the commands under a heading. It may be called from any goroutine.
-func (r *takeoverRig) guide(heading string) error {
-	page, err := os.ReadFile(filepath.Join(r.cp.Root(), "docs/migrate/whereabouts.md"))
-	_, section, _ := strings.Cut(string(page), "# "+heading+"\n")
-	section, _, _ = strings.Cut(section, "\n#")
-	section = strings.NewReplacer("ipam import", "ipam import --ignore-node-slices", "whereabouts -n kube-system", "whereabouts -n "+r.ns).Replace(section)
-	commands := regexp.MustCompile(`(?m)^    .*`).FindAllString(section, -1)
-	if len(commands) == 0 {
-		return errors.Join(err, fmt.Errorf("the guide has no commands under %q", heading))
-	}
-	for _, command := range commands {
+// guide runs the commands of a section. It may be called from any goroutine.
+func (r *takeoverRig) guide(section manual.Part) (err error) {
+	section = section.Replace("ipam import", "ipam import --ignore-node-slices", "whereabouts -n kube-system", "whereabouts -n "+r.ns)
+	for _, command := range section.Commands() {
 		var out []byte
 		switch args := strings.Fields(command); args[0] {
 		case "helm":
@@ -178,7 +171,7 @@ func (r *takeoverRig) guide(heading string) error {
 		default:
 			out, err = exec.CommandContext(r.t.Context(), r.cli, append(args[1:], "--kubeconfig="+r.cp.Kubeconfig)...).CombinedOutput()
 		}
-		r.step("%s\n%s", strings.TrimSpace(command), out)
+		r.step("%s\n%s", command, out)
 		if err != nil {
 			return err
 		}
@@ -197,7 +190,7 @@ func (r *takeoverRig) startPod(name, networks string) {
 }
 
 // churnDuring replaces pods while a section of the guide runs. The pods that had to wait must start afterwards.
-func (r *takeoverRig) churnDuring(heading string) {
+func (r *takeoverRig) churnDuring(section manual.Part) {
 	r.t.Helper()
 	var names []string
 	add := func() {
@@ -208,7 +201,7 @@ func (r *takeoverRig) churnDuring(heading string) {
 	add()
 	r.running(names...)
 	done := make(chan error, 1)
-	go func() { done <- r.guide(heading) }()
+	go func() { done <- r.guide(section) }()
 	for len(done) == 0 {
 		add()
 		r.remove(names[0])

@@ -5,12 +5,12 @@ package install_test
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/weftnet/weft/test/manual"
 )
 
 // releaseWithNulls is 0.5.0, whose manual made Helm store null values.
@@ -67,17 +67,17 @@ func TestForeignCRDsStayUnchanged(t *testing.T) {
 			foreignCRD(claimCRD, "IPAMClaim", "v1alpha1", "Namespaced"))
 		wantForeignUnchanged := term.watchCRDs(nadCRD, nodeConfigCRD, policyCRD, claimCRD)
 		term.run("CHART=deploy/helm/weft")
-		term.runWithoutWait(command(t, installPage, "helm install"))
+		term.runWithoutWait(inLab(manual.Command(t, "install.md", "helm install")))
 		wantCreatedUnchanged := term.watchCRDs(clusterConfigCRD)
-		term.runWithoutWait(command(t, upgradePage, "helm upgrade") + " --set " + allFeatures)
+		term.runWithoutWait(inLab(manual.Command(t, "operations/upgrade.md", "helm upgrade")) + " --set " + allFeatures)
 		term.run("helm rollback weft 1 -n kube-system")
 		term.run(uninstall)
-		term.runWithoutWait(command(t, installPage, "helm install"))
+		term.runWithoutWait(inLab(manual.Command(t, "install.md", "helm install")))
 		wantForeignUnchanged()
 		wantCreatedUnchanged()
 
 		wantNADsUnchanged := term.watchCRDs(nadCRD)
-		term.run(command(t, upgradePage, "helm show crds"))
+		term.run(inLab(manual.Command(t, "operations/upgrade.md", "helm show crds")))
 		wantNADsUnchanged()
 		term.wantOutput("kubectl get crd "+nodeConfigCRD+" -o yaml", "deviceManagerConfigs")
 	})
@@ -108,14 +108,13 @@ func TestParentChartInstallsItsNADs(t *testing.T) {
 // documentedUpgrades returns each "helm upgrade" of the manual that needs no values file.
 func documentedUpgrades(t *testing.T) (all []string) {
 	t.Helper()
-	pages, err := filepath.Glob("docs/*/*.md")
-	check(t, err)
-	// A command may be in an indented or a fenced block, and continues after a backslash.
-	upgrade := regexp.MustCompile(`(?m)^ *helm upgrade weft "?\$CHART(\\\n|[^&\n])*`)
-	for _, page := range append(pages, installPage) {
-		content, err := os.ReadFile(page)
-		check(t, err)
-		for _, line := range upgrade.FindAllString(string(content), -1) {
+	upgrade := regexp.MustCompile(`(?m)^ *helm upgrade weft "?\$CHART[^&]*`)
+	for _, page := range manual.Pages(t) {
+		for _, command := range page.Commands() {
+			line := upgrade.FindString(command)
+			if line == "" {
+				continue
+			}
 			if strings.Contains(line, "ipam.enabled=false") { // the guide's text asks for this first
 				all = append(all, strings.Replace(line, "ipam.enabled", "ipam.takeOverWhereabouts", 1))
 			}
@@ -152,9 +151,9 @@ func TestNoDocumentedUpgradeBreaksALaterOne(t *testing.T) {
 		term.wantOutput(agent, unpinned)
 
 		term.run(upgrade + "image.tag=0.4.0,image.digest=sha256:" + strings.Repeat("0", 64) + ",agent.nodeSelector.weft=on")
-		term.runWithoutWait(command(term.t, upgradePage, "image.tag="))
+		term.runWithoutWait(inLab(manual.Command(t, "operations/upgrade.md", "image.tag=")))
 		term.run(upgrade + "agent.nodeSelector=null")
-		term.runWithoutWait(command(term.t, installPage, "helm upgrade"))
+		term.runWithoutWait(inLab(manual.Command(t, "install.md", "helm upgrade weft")))
 		term.wantOutput(agent, unpinned)
 		term.run(uninstall)
 		wantUnchanged()

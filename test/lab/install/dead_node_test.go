@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/manual"
 )
 
 const allFeatures = "dhcpDaemon.enabled=true,ipam.enabled=true,networkDriver.enabled=true,operator.webhook.pods=true," +
@@ -27,7 +28,7 @@ func TestPodsStartWhileADeadNodeStallsTurningFeaturesOff(t *testing.T) {
 	cp := term.cp
 	check(t, cp.LoadWeft(t.Context()))
 	term.run("CHART=deploy/helm/weft")
-	term.run(command(t, installPage, "helm install") + " --set placement.failurePolicy=Fail," + allFeatures)
+	term.run(inLab(manual.Command(t, "install.md", "helm install")) + " --set placement.failurePolicy=Fail," + allFeatures)
 	term.run(awaitRollout)
 	term.apply(lan + "---\n" + denyOthers)
 	const onNode = agentPods + " --field-selector spec.nodeName="
@@ -35,7 +36,7 @@ func TestPodsStartWhileADeadNodeStallsTurningFeaturesOff(t *testing.T) {
 
 	check(t, cp.Nodes()[1].End(t.Context(), lab.Kubelet, syscall.SIGKILL))
 	term.run("kubectl wait " + onNode + "n2 --for=condition=Ready=false --timeout=4m")
-	term.run(command(t, installPage, "hotPlug=false") + "," + strings.NewReplacer("true", "false", "report", "disabled").Replace(allFeatures))
+	term.run(inLab(manual.Command(t, "install.md", "hotPlug=false")) + "," + strings.NewReplacer("true", "false", "report", "disabled").Replace(allFeatures))
 
 	// An open watch keeps its permission, until it is renewed after five to ten minutes.
 	check(t, cp.End(t.Context(), lab.APIServer, syscall.SIGKILL))

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/manual"
 )
 
 // nextVersion is what the release workflow publishes, and the cluster is upgraded to.
@@ -18,7 +19,7 @@ const nextVersion = "99.0.0"
 // An ordinary user follows the manual from the build to the removal. Only the registry's name differs.
 func TestManual(t *testing.T) {
 	asUser := []string{".ci/as-user", userDir(t)}
-	build, push, _ := strings.Cut(blocks(t, installPage, "Build the packages")[0], "\n")
+	build, push, _ := strings.Cut(inLab(manual.Section(t, "install.md", "Build the packages").Blocks[0].Text), "\n")
 	for _, script := range []string{build, releaseStep(t, "Build", nextVersion)} { // once for both clusters
 		t.Log("$", script)
 		if out, err := exec.CommandContext(t.Context(), asUser[0], asUser[1], "bash", "-ec", script).CombinedOutput(); err != nil {
@@ -33,7 +34,7 @@ func TestManual(t *testing.T) {
 		check(term.t, term.cp.StartRegistry(term.t.Context()))
 		term.run(push)
 		term.wantOutput("skopeo inspect --raw docker://"+image, `"arm64"`)
-		term.follow(installPage, "Install with Helm")
+		term.follow(manual.Section(t, "install.md", "Install with Helm"))
 		term.wantAgentsRun(image)
 
 		term.apply(lan)
@@ -42,28 +43,28 @@ func TestManual(t *testing.T) {
 		wantData := term.connect("client", "server", "10.9.0.2")
 		wantData()
 
-		term.follow(installPage, "Turn a feature on")
+		term.follow(manual.Section(t, "install.md", "Turn a feature on"))
 		term.run("kubectl annotate --overwrite pod client '" + networksAnnotation + "=[" + onLAN("10.9.0.1") + "," + onLAN("10.9.1.1") + "]'")
 		term.await("kubectl exec client -- ip address show net2 | grep 10.9.1.1")
 
 		term.run(releaseStep(term.t, "Push", nextVersion))
 		term.run("CHART=oci://" + lab.Registry + "/charts/weft:" + nextVersion)
-		term.follow(upgradePage, "Upgrade and roll back")
+		term.follow(manual.Section(t, "operations/upgrade.md", "Upgrade and roll back"))
 		term.wantAgentsRun(lab.Registry + "/weft:" + nextVersion)
 		const hotPlug = "kubectl set env --list -n kube-system daemonset/weft-agent"
 		term.wantOutput(hotPlug, "WEFT_HOT_PLUG=true")
 		wantData()
 
-		term.follow(installPage, "Turn a feature off")
+		term.follow(manual.Section(t, "install.md", "Turn a feature off"))
 		term.wantOutput(hotPlug, "WEFT_HOT_PLUG=false")
 		term.run(awaitRollout)
 
-		term.follow(removePage, "1. Prepare")
-		term.follow(removePage, "2. Withdraw Weft from the nodes")
-		term.await(command(term.t, removePage, " logs ") + " | grep default/client")
+		term.follow(manual.Section(t, "operations/remove.md", "1. Prepare"))
+		term.follow(manual.Section(t, "operations/remove.md", "2. Withdraw Weft from the nodes"))
+		term.await(inLab(manual.Command(t, "operations/remove.md", " logs ")) + " | grep default/client")
 		wantData()
 		term.run("kubectl delete pod client server")
-		term.follow(removePage, "4. Uninstall")
+		term.follow(manual.Section(t, "operations/remove.md", "4. Uninstall"))
 		term.wantRemoved()
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/test/lab"
 	"github.com/weftnet/weft/test/lab/guest"
+	"github.com/weftnet/weft/test/manual"
 )
 
 const (
@@ -45,13 +46,13 @@ func besideKubeVirt(t *testing.T, namespace string, p *guest.Pod, g *guest.Guest
 
 	t.Run("report", func(t *testing.T) {
 		startAgent(t, "report")
-		documented := func(prefix string) []string {
-			return append(lab.Documented(t, "guides/kubevirt.md", prefix, "default/", namespace+"/"), ns)
+		documented := func(command string) []string {
+			return append(manual.Args(strings.ReplaceAll(command, "default/", namespace+"/")), ns)
 		}
-		waitKubectl(t, name+` +10.244.0.9 +default=10.244.0.9,red=192.0.2.7 +connected +True +True`, "", documented("kubectl get vminr")...)
+		waitKubectl(t, name+` +10.244.0.9 +default=10.244.0.9,red=192.0.2.7 +connected +True +True`, "", documented(manual.Command(t, "guides/kubevirt.md", "kubectl get vminr"))...)
 		t.Log("\n" + kubectl(t, "", "get", "vminr", ns))
 		written := kubectl(t, "", "get", "vminr", name, ns, "-o=jsonpath={.metadata.resourceVersion}")
-		for _, args := range [][]string{documented("weft get vmis"), documented("weft explain vmi")} {
+		for _, args := range [][]string{documented(manual.Command(t, "guides/kubevirt.md", "weft get vmis")), documented(manual.Command(t, "guides/kubevirt.md", "weft explain vmi"))} {
 			out, err := weft(t, append(args, "--kubeconfig="+lab.Cluster(t).Kubeconfig)...)
 			// explain exits with 1, because the guest does not use the pod's address on red.
 			if conflict := args[0] == "explain"; (err != nil) != conflict || !strings.Contains(out, "the guest uses 10.0.16.15 on red, but the pod was assigned 192.0.2.7") {
