@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"path"
 	"path/filepath"
 	"strings"
@@ -29,13 +30,15 @@ const clang = "clang-19"
 // ciliumTimeout allows for compiling and verifying BPF programs on an emulated CPU.
 const ciliumTimeout = 20 * time.Minute
 
-// StartCiliumMachine adds a VM node whose primary network is Cilium, with native routing and without
-// iptables or Envoy. The node starts with the given taints. Cilium's agent runs only in
-// a VM, because it changes kernel-wide settings.
+// StartCiliumMachine adds a VM node whose primary network is Cilium. Call ConfigureCilium first. The node starts with
+// the given taints. Cilium's agent runs only in a VM, because it changes kernel-wide settings.
 func (cp *ControlPlane) StartCiliumMachine(ctx context.Context, name string, taints ...corev1.Taint) (*Node, error) {
 	files, err := vm.Program(ctx, clang)
 	if err != nil {
 		return nil, fmt.Errorf("%w; install the Debian package %s", err, clang)
+	}
+	if err := addIPTables(ctx, files); err != nil {
+		return nil, err
 	}
 	set, source, err := cp.builder.Cilium(ctx)
 	if err != nil {
@@ -62,7 +65,10 @@ func (cp *ControlPlane) StartCiliumMachine(ctx context.Context, name string, tai
 	}
 	n, err := cp.launchMachine(ctx, name, &machine{
 		memory: 4096, files: files,
-		modules: []string{"xfrm_user", "nfnetlink", "sch_ingress", "cls_bpf", "tcp_diag", "udp_diag"},
+		modules: []string{
+			"xfrm_user", "nfnetlink", "sch_ingress", "cls_bpf", "tcp_diag", "udp_diag", "loop",
+			"nft_compat", "nft_chain_nat", "nft_ct", "nf_conntrack_netlink", "xt_comment", "xt_conntrack", "xt_CT", "xt_mark", "xt_nat", "xt_socket", "xt_tcpudp",
+		},
 	})
 	if err != nil {
 		return n, err
@@ -72,6 +78,23 @@ func (cp *ControlPlane) StartCiliumMachine(ctx context.Context, name string, tai
 		func(ctx context.Context) error { return n.run(ctx, "rm", PrimaryConf) },
 		func(ctx context.Context) error { return n.register(ctx, taints) },
 		n.startCilium, n.startKubelet, n.Ready)
+}
+
+// addIPTables adds the host's iptables to a VM's files. Without it, Cilium refuses to replace kube-proxy.
+func addIPTables(ctx context.Context, files map[string]string) error {
+	program, err := vm.Program(ctx, "xtables-nft-multi")
+	if err != nil {
+		return fmt.Errorf("%w; install the Debian package iptables", err)
+	}
+	maps.Copy(files, program)
+	for _, name := range []string{"iptables", "ip6tables"} {
+		files["/usr/bin/"+name] = program["/usr/bin/xtables-nft-multi"]
+	}
+	extensions, err := filepath.Glob("/usr/lib/*/xtables/*.so")
+	for _, file := range extensions {
+		files[file] = file
+	}
+	return err
 }
 
 // register creates the Node object, from which Cilium reads the node's address and pod CIDR.
@@ -88,19 +111,31 @@ func (n *Node) register(ctx context.Context, taints []corev1.Taint) error {
 	return err
 }
 
+// RestartCilium stops Cilium's agent if it runs, and starts it with the current ConfigMap.
+func (n *Node) RestartCilium(ctx context.Context) error {
+	// The templates show startCilium when the new agent has compiled its programs.
+	const stop = "killall " + Cilium + "; while pidof " + Cilium + "; do sleep 1; done; rm -rf /run/cilium/state/templates"
+	if err := n.run(ctx, "sh", "-c", stop); err != nil {
+		return err
+	}
+	return n.startCilium(ctx)
+}
+
 // startCilium starts the agent and waits until it has compiled the programs of the host and the pods.
 func (n *Node) startCilium(ctx context.Context) error {
-	err := n.start(Cilium, path.Join(nodeBin, Cilium),
-		"--k8s-kubeconfig-path="+path.Join(share, "pki", "inside.kubeconfig"), "--identity-allocation-mode=crd",
-		"--ipam=kubernetes", "--enable-ipv6=false", "--routing-mode=native", "--devices="+managementLink,
-		"--enable-ipv4-masquerade=false", "--install-iptables-rules=false", "--enable-l7-proxy=false",
-		"--enable-gops=false",
-		"--write-cni-conf-when-ready=/etc/cni/net.d/05-cilium.conflist", "--cni-exclusive=false", "--hive-start-timeout="+ciliumTimeout.String())
+	config, err := n.cp.shareCiliumConfig(ctx)
+	if err != nil {
+		return err
+	}
+	// The other flags make up for the pod's mounts and the emulated CPU.
+	err = n.start(Cilium, path.Join(nodeBin, Cilium), "--config-dir="+config,
+		"--k8s-kubeconfig-path="+path.Join(share, "pki", "inside.kubeconfig"), "--procfs=/proc", "--enable-gops=false",
+		"--write-cni-conf-when-ready=/etc/cni/net.d/05-cilium.conflist", "--hive-start-timeout="+ciliumTimeout.String())
 	if err != nil {
 		return err
 	}
 	const script = `for object in bpf_host.o bpf_lxc.o; do
-		until find /run/cilium -name $object -size +0 | grep -q .; do pidof ` + Cilium + ` > /dev/null || exit; sleep 10; done
+		until find /run/cilium/state/templates -name $object -size +0 | grep -q .; do pidof ` + Cilium + ` > /dev/null || exit; sleep 10; done
 	done`
 	ctx, cancel := context.WithTimeoutCause(ctx, ciliumTimeout, errors.New("timed out"))
 	defer cancel()

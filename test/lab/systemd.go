@@ -93,6 +93,16 @@ func (n *NestedNode) Install(ctx context.Context, setup string) (*System, error)
 	return &System{node: n, root: root}, err
 }
 
+// InstallDebian creates a system that manages the links of a VM node, as NestedNode.Install does.
+func (n *Node) InstallDebian(ctx context.Context, setup string) (*System, error) {
+	m := &BareMachine{vm: n}
+	if err := m.MountDebian(ctx); err != nil {
+		return nil, err
+	}
+	whole := NestedNode{Namespaces: Namespaces{PID: "1", m: m}}
+	return whole.Install(ctx, setup)
+}
+
 // bootSystem starts systemd as the first process of new namespaces, and prints its ID. Its arguments are the root
 // and a process in the node's network namespace. udev and both managers need a writable /sys.
 const bootSystem = `

@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/manual"
 )
 
 const denyIngress = `
@@ -28,6 +29,7 @@ func TestCilium(t *testing.T) {
 	const name = "cilium-node"
 	r := newRig(t)
 	r.withStartupTaint()
+	r.configureCilium("")
 	macvlan := `{"cniVersion":"1.0.0","type":"macvlan","master":%q,"ipam":{"type":"host-local","subnet":"10.56.0.0/24","rangeStart":%q}}`
 	r.nad("data", fmt.Sprintf(macvlan, "data", "10.56.0.10"))
 	r.nad("nic", fmt.Sprintf(macvlan, lab.PF, "10.56.0.110"))
@@ -35,7 +37,7 @@ func TestCilium(t *testing.T) {
 		pod.Spec.NodeName, pod.Spec.NodeSelector = "", map[string]string{corev1.LabelHostname: name}
 	}
 	r.create("web", "nic", serving, onCilium)
-	r.create("plain", "", onCilium)
+	r.create("plain", "", onCilium, withNetAdmin)
 	r.create("outside", "data")
 	r.expose("web")
 	m := r.withMachine(r.cp.StartCiliumMachine(t.Context(), name, corev1.Taint{Key: startupTaint, Effect: corev1.TaintEffectNoSchedule}))
@@ -52,6 +54,13 @@ func TestCilium(t *testing.T) {
 	r.fetches("outside", secondary, "web")
 	r.fetches("plain", r.kubectl("get", "service", "web", "--output=jsonpath={.spec.clusterIP}"), "web") // there is no kube-proxy
 	r.step("both networks and the Service carry traffic")
+
+	own := r.get("plain").Status.PodIP
+	foreign := strings.Replace(m.machine.Subnet, "0/24", "255", 1)
+	r.exec("plain", "ip", "address", "add", foreign+"/32", "dev", "eth0")
+	if !r.pingArrives("plain", own, "outside") || r.pingArrives("plain", foreign, "outside") {
+		t.Errorf("want Cilium to pass a packet from the pod's address %s, and to drop one from %s", own, foreign)
+	}
 
 	lab.Apply(t, denyIngress, "--namespace="+r.ns)
 	r.wait("Cilium to enforce the policy", func() error {
@@ -70,4 +79,25 @@ func TestCilium(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// configureCilium gives Cilium's chart the value that the manual asks of everyone, and further ones.
+func (r *rig) configureCilium(values string) {
+	r.t.Helper()
+	has(r.t, manual.Command(r.t, "install.md", "helm upgrade cilium"), "--set cni.exclusive=false")
+	r.t.Cleanup(func() { succeeds(r.t, r.cp.RemoveCilium(r.ctx())) })
+	succeeds(r.t, r.cp.ConfigureCilium(r.t.Context(), "cni: {exclusive: false}\n"+values))
+}
+
+func withNetAdmin(pod *corev1.Pod) {
+	pod.Spec.Containers[0].SecurityContext = &corev1.SecurityContext{Capabilities: &corev1.Capabilities{Add: []corev1.Capability{"NET_ADMIN"}}}
+}
+
+// pingArrives reports whether the kernel of pod to counts a ping that pod from sends with a source address.
+func (r *rig) pingArrives(from, source, to string) bool {
+	r.t.Helper()
+	received := func() string { return r.exec(to, "awk", "/^Icmp: [0-9]/ {print $2}", "/proc/net/snmp") }
+	before := received()
+	has(r.t, r.exec(from, "sh", "-c", "ping -c1 -W5 -I $0 $1 || true", source, r.get(to).Status.PodIP), "1 packets transmitted")
+	return received() != before
 }

@@ -178,7 +178,7 @@ func (r *pluginRig) deletePods() {
 }
 
 // reportedAddress waits until network-status has one address for an interface.
-func (r *pluginRig) reportedAddress(pod, link string) (address string) {
+func (r *rig) reportedAddress(pod, link string) (address string) {
 	r.t.Helper()
 	r.wait("network-status of "+pod, func() error {
 		all := r.status(r.get(pod))

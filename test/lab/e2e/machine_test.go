@@ -208,7 +208,7 @@ func claiming(templates ...string) func(*corev1.Pod) {
 	return func(pod *corev1.Pod) {
 		pod.Spec.NodeName = ""
 		pod.Spec.NodeSelector = map[string]string{corev1.LabelHostname: seedNode}
-		pod.Spec.Containers[0].SecurityContext = &corev1.SecurityContext{Capabilities: &corev1.Capabilities{Add: []corev1.Capability{"NET_ADMIN"}}}
+		withNetAdmin(pod)
 		for i, template := range templates {
 			name := fmt.Sprintf("claim%d", i)
 			pod.Spec.ResourceClaims = append(pod.Spec.ResourceClaims, corev1.PodResourceClaim{Name: name, ResourceClaimTemplateName: &template})

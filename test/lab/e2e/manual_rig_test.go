@@ -27,15 +27,29 @@ type manualRig struct {
 func newManualRig(t *testing.T, link string) *manualRig {
 	t.Helper()
 	uses(t, twoNodes)
+	r := newReaderRig(t)
+	r.routeServices()
+	for _, node := range r.cp.Nodes() {
+		r.renameLink(node, "data", link)
+	}
+	r.uninstallAtEnd()
+	return r
+}
+
+// newReaderRig works with any number of nodes, and gives the API server no route to Services. Call uninstallAtEnd.
+func newReaderRig(t *testing.T) *manualRig {
+	t.Helper()
 	r := &manualRig{rig: newRig(t)}
 	r.sh = lab.NewShell(t, r.ns)
 	r.withoutManifests()
 	r.withServices()
-	r.routeServices()
 	r.pullBusybox()
-	for _, node := range r.cp.Nodes() {
-		r.renameLink(node, "data", link)
-	}
+	return r
+}
+
+// uninstallAtEnd replaces the reader's release with the manifests that other scenarios expect.
+func (r *manualRig) uninstallAtEnd() {
+	t := r.t
 	t.Cleanup(func() {
 		if t.Failed() { // before the pods are replaced
 			t.Log(r.sh.Run(r.ctx(), "kubectl get pods -A; kubectl get events; kubectl logs -n kube-system -l app.kubernetes.io/name=weft --all-containers --tail=30"))
@@ -48,7 +62,6 @@ func newManualRig(t *testing.T, link string) *manualRig {
 		}
 		r.reinstall()
 	})
-	return r
 }
 
 // routeServices lets the API server reach webhooks through the first node's kube-proxy. The masquerade

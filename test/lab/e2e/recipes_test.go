@@ -96,9 +96,7 @@ func (r *manualRig) linkRecipes() {
 	r.paste(manual.Section(r.t, "guides/pod-networks.md", "An interface without an address"))
 	r.paste(manual.Section(r.t, "guides/pod-networks.md", "Set sysctls, the MTU or a bandwidth limit"))
 	r.paste(manual.Section(r.t, "guides/pod-networks.md", "Give a pod a whole NIC"))
-	r.create("links", "routed,raw,tuned,whole", func(p *corev1.Pod) {
-		p.Spec.Containers[0].SecurityContext = &corev1.SecurityContext{Capabilities: &corev1.Capabilities{Add: []corev1.Capability{"NET_ADMIN"}}}
-	})
+	r.create("links", "routed,raw,tuned,whole", withNetAdmin)
 	pod := r.running("links")
 	r.prints("kubectl exec links -- ip route", "172.20.0.0/16 via 10.16.0.1 dev net1 …\n172.21.0.0/16 via 10.16.0.2 dev net1 …\ndefault via … dev eth0 …")
 	r.prints("kubectl exec links -- cat /sys/class/net/net3/mtu /proc/sys/net/ipv6/conf/net3/accept_ra", "1400\n0")
