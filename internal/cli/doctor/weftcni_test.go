@@ -44,6 +44,9 @@ func TestNodeWhoseRuntimeCannotFindWeftCNI(t *testing.T) {
 	}
 	agent := doctortest.AgentPod("", "", `"binDir": "/opt/cni/bin", "plugins": ["bridge", "weft-cni"]`)
 	lost := doctortest.AgentPod("", "", `"binDir": "/opt/cni/bin", "plugins": ["bridge"], "problems": ["weft-cni is missing"]`)
+	failedInWeft := func(age time.Duration) string {
+		return fmt.Sprintf(`{kind: Event, metadata: {name: w, namespace: shop, creationTimestamp: %q}, involvedObject: {uid: u}, reason: FailedAddInterface}`, ago(age))
+	}
 	fresh := event(time.Minute, "/usr/lib/cni")
 	repeated := strings.Replace(event(3*time.Hour, "/usr/lib/cni"), "2999-01-01T00:00:00Z", ago(time.Minute), 1)
 	deleted := strings.Replace(started("u", time.Hour, "nodeName: n1"), "name: u", `name: a, deletionTimestamp: "2026-01-01T00:00:00Z"`, 1)
@@ -52,6 +55,8 @@ func TestNodeWhoseRuntimeCannotFindWeftCNI(t *testing.T) {
 		result, text string
 		remedy       string
 	}{
+		"weft-cni has run since":          {objects: []string{doctortest.ReadyNode, agent, stuck, fresh, failedInWeft(time.Second)}},
+		"weft-cni ran before":             {[]string{doctortest.ReadyNode, agent, stuck, fresh, failedInWeft(time.Hour)}, "fault", blocked, compare},
 		"removed":                         {[]string{doctortest.ReadyNode, lost}, "fault", "weft-cni is missing", reinstall},
 		"removed, containerd 2":           {[]string{notReady("/opt/cni/bin"), lost}, "fault", "weft-cni", reinstall},
 		"emptied, containerd 2":           {[]string{notReady("/a /opt/cni/bin/"), doctortest.AgentPod("", "", `"binDir": "/opt/cni/bin"`)}, "fault", "weft-cni", reinstall},
