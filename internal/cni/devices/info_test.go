@@ -5,6 +5,7 @@ package devices_test
 
 import (
 	"encoding/json"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -267,4 +268,33 @@ func TestInfoUnwritable(t *testing.T) {
 	a.ResourceName = ""
 	wantError(t, devices.CopyInfo(conf, a), cnierr.State, "device-info file "+dir+"/cni/f", "not a directory")
 	wantError(t, devices.RemoveInfo(conf, a), cnierr.State, "not a directory")
+}
+
+func TestKeptInfoReplacesLostFiles(t *testing.T) {
+	for name, c := range map[string]struct {
+		capability bool
+		lost, want string
+	}{
+		"the device plugin's file": {false, "dp", pciInfo},
+		"the CNI plugin's file":    {true, "cni", userInfo},
+		"both":                     {true, ".", userInfo},
+	} {
+		dir := filepath.Join(t.TempDir(), "devinfo")
+		conf, a := attachment(dir)
+		if !c.capability {
+			a.RuntimeConfig = nil
+		}
+		for path, text := range map[string]string{dpFile(dir): pciInfo, dir + "/cni/f": userInfo} {
+			if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o644)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		a.DeviceInfo = devices.InfoToKeep(conf, a)
+		if err := os.RemoveAll(filepath.Join(dir, c.lost)); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := devices.ReadInfo(conf, a); string(got) != c.want || err != nil {
+			t.Errorf("without %s: got %s, %v, want %s", name, got, err, c.want)
+		}
+	}
 }

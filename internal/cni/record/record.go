@@ -216,6 +216,9 @@ func (a *Attachment) apply(p journal.Phase) {
 		a.Attempted = true
 		a.Done = true
 		a.Result = p.Result
+		if p.DeviceInfo != nil {
+			a.DeviceInfo = p.DeviceInfo
+		}
 		if l := new(Link); json.Unmarshal(p.Link, l) == nil {
 			a.Link = l
 		}

@@ -333,3 +333,22 @@ func TestRealBurst(t *testing.T) {
 		}
 	}
 }
+
+// The value comes from the record, and not from the annotation, which the pod's owner can write.
+func TestDeviceInfoOutlastsItsFiles(t *testing.T) {
+	const address = "0000:00:01.1"
+	n := newNode(t)
+	n.write("devinfo/dp/ex.com-vf-vf1-device.json", `{"type":"pci","version":"1.1.0","pci":{"pci-address":"`+address+`"}}`)
+	n.set("a", func(p *pod) { *p = pod{uid: "uid-a"} })
+	if out, ok := n.run("ADD", "a", asks); !ok {
+		t.Fatal(out)
+	}
+	if err := os.RemoveAll(n.in("devinfo")); err != nil {
+		t.Fatal(err)
+	}
+	n.set("a", func(p *pod) { p.annotation = strings.Replace(p.annotation, address, "forged", 1) })
+	eventually.True(t, "the edit is undone", func() bool { return !strings.Contains(n.annotation("a"), "forged") })
+	if got := n.annotation("a"); !strings.Contains(got, address) {
+		t.Errorf("network-status is %s, want device-info with %s", got, address)
+	}
+}
