@@ -5,9 +5,7 @@ package sandbox
 
 import (
 	"fmt"
-	"io"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 )
@@ -39,14 +37,4 @@ func pluginDirs(dirs []string) (resolved []string, err error) {
 		}
 	}
 	return resolved, nil
-}
-
-// pluginLog prints weft-cni's log without the timestamp and container ID. libcni passes each
-// call's complete stderr to one Write.
-type pluginLog struct{ out io.Writer }
-
-func (l pluginLog) Write(p []byte) (int, error) {
-	prefix := regexp.MustCompile(`(?m)^\S+ weft-cni \w+( \w+=\S*)* `)
-	_, err := l.out.Write(prefix.ReplaceAll(p, nil))
-	return len(p), err
 }

@@ -15,9 +15,7 @@ import (
 	"regexp"
 
 	"github.com/containernetworking/cni/libcni"
-	"github.com/containernetworking/cni/pkg/invoke"
 	"github.com/containernetworking/cni/pkg/types"
-	"github.com/containernetworking/cni/pkg/version"
 
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
@@ -65,9 +63,8 @@ func newRuntime(dir string, binDirs []string, stderr io.Writer) (*runtime, error
 	if err != nil {
 		return nil, fmt.Errorf("read conf: %w", err)
 	}
-	exec := &invoke.DefaultExec{RawExec: &invoke.RawExec{Stderr: pluginLog{stderr}}, PluginDecoder: version.PluginDecoder{}}
 	return &runtime{
-		cni: libcni.NewCNIConfigWithCacheDir(binDirs, cacheDir, exec), loopback: loopback, network: network,
+		cni: libcni.NewCNIConfigWithCacheDir(binDirs, cacheDir, &loggingExec{log: stderr}), loopback: loopback, network: network,
 		networks: files.networks(network), errs: files.errs,
 	}, nil
 }

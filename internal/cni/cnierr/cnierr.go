@@ -153,3 +153,6 @@ func All(err error) []*Error {
 		return All(errors.Unwrap(err))
 	}
 }
+
+// FailedPluginLog starts the line in which weft-cni repeats the end of a failed plugin's log.
+const FailedPluginLog = "log of the failed plugin "

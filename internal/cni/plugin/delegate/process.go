@@ -13,6 +13,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"syscall"
 	"time"
@@ -137,6 +138,9 @@ func (p *process) failure(failed *Error, stdout []byte, err error) *Error {
 		failed.Code = e.Code
 		failed.Msg = e.Msg
 		failed.Details = e.Details
+		if text := p.stderr.Tail(); text != "" { // the plugins of one call share stderr, and their lines name no plugin
+			fmt.Fprintf(p.stderr, "\n%s%s: %s\n", cnierr.FailedPluginLog, filepath.Base(p.path), cnierr.Bound(text, maxText))
+		}
 		return failed
 	}
 	failed.Msg = err.Error()
