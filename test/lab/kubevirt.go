@@ -35,6 +35,7 @@ metadata: {name: kubevirt, namespace: kubevirt}
 spec:
   configuration:
     developerConfiguration: {useEmulation: true}
+    network: {binding: {tap: {domainAttachmentType: tap}}} # unlike the bridge binding, it needs no dummy link
     migrations: {disableTLS: true}
     virtualMachineOptions: {disableSerialConsoleLog: {}}
 `

@@ -264,3 +264,17 @@ func (f *Fake) remote(procedure uint32) (payload []byte, status uint32, ok bool)
 	}
 	return nil, 0, true
 }
+
+// AddNIC gives the domain a second NIC, unless it has one, and sets the address that the guest reports for it.
+func (f *Fake) AddNIC(ip string) {
+	const nic = "<interface type='ethernet'><mac address='02:00:00:00:00:02'/><alias name='ua-data'/></interface>"
+	reply := Str(U32(nil, 1), `{"return":[
+		{"name":"eth0","hardware-address":"02:00:00:00:00:01","ip-addresses":[{"ip-address":"10.0.0.5"}]},
+		{"name":"eth1","hardware-address":"02:00:00:00:00:02","ip-addresses":[{"ip-address":"`+ip+`"}]}]}`)
+	f.Set(func() {
+		if !strings.Contains(f.XML, nic) {
+			f.XML = strings.Replace(f.XML, "<channel", nic+"<channel", 1)
+		}
+		f.Guest = func(bool) ([]byte, uint32) { return reply, 0 }
+	})
+}

@@ -42,6 +42,9 @@ import (
 // tests.
 const libvirtsVariable = "WEFT_TEST_LIBVIRTS"
 
+// trunkVariable gives each VM of those libvirts a second NIC that never gets an address.
+const trunkVariable = "WEFT_TEST_TRUNK"
+
 func TestMain(m *testing.M) {
 	if text := os.Getenv(libvirtsVariable); text != "" {
 		if err := serveLibvirts(text); err != nil {
@@ -72,6 +75,9 @@ func serveLibvirts(text string) error {
 		f := libvirttest.New(name)
 		// Pad the XML to the size of a real launcher's.
 		f.XML = strings.Replace(f.XML, "<devices>", "<metadata>"+strings.Repeat("<kubevirt/>", 800)+"</metadata><devices>", 1)
+		if os.Getenv(trunkVariable) != "" {
+			f.AddNIC("fe80::2")
+		}
 		l, err := net.Listen("unix", filepath.Join(dir, vmName(i)))
 		if err != nil {
 			return err
@@ -473,18 +479,31 @@ func TestObserve(t *testing.T) {
 	}
 }
 
-// BenchmarkSteady500 polls 500 idle VMs. It reports CPU use at the default poll interval, memory per
-// VM and API writes.
+func TestAnAddressInKubeVirtsStatusCausesAPoll(t *testing.T) {
+	g := newRig(t, 1)
+	r, stop := g.start(t, Report, func(r *Reporter) { r.cfg.Times.Slow = time.Hour })
+	defer stop()
+	g.readSince(t, r, time.Time{})
+	before := time.Now()
+	g.applyVMI(0, "bridge", "[{name: default, ipAddresses: [10.0.0.5]}]")
+	g.readSince(t, r, before)
+}
+
+// BenchmarkSteady500 polls 500 idle VMs, each with a trunk NIC. It reports CPU use at the default poll interval, memory
+// per VM and API writes. TestEveryNICsFirstAddressIsPolledFor in package source shows that such VMs reach that interval.
 func BenchmarkSteady500(b *testing.B) {
 	const n = 500
+	const slow = 2 * time.Minute
+	b.Setenv(trunkVariable, "1")
+	idle := func(r *Reporter) { r.cfg.Times.Fast = slow } // the first minutes, with their faster polls, are over
 	g := newRig(b, n)
-	r, stop := g.start(b, Report)
+	r, stop := g.start(b, Report, idle)
 	g.readSince(b, r, time.Time{})
 	g.settled(b, r)
 	stop()
 	g.api.ResetRequests()
 	before := heap()
-	r, stop = g.start(b, Report)
+	r, stop = g.start(b, Report, idle)
 	defer func() { stop() }()
 	g.readSince(b, r, time.Time{})
 	g.settled(b, r)
@@ -501,7 +520,6 @@ func BenchmarkSteady500(b *testing.B) {
 	if n := g.writes(); n != 0 {
 		b.Errorf("%d writes for idle VMs", n)
 	}
-	const slow = 2 * time.Minute
 	b.ReportMetric(float64(each.Microseconds())/n, "cpu-us/machine")
 	b.ReportMetric(100*each.Seconds()/slow.Seconds(), "%core")
 	b.ReportMetric(float64(kept), "B/machine")

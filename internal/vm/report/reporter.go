@@ -22,6 +22,7 @@ import (
 	"github.com/weftnet/weft/internal/kube/watch"
 	"github.com/weftnet/weft/internal/vm/snapshot"
 	"github.com/weftnet/weft/internal/vm/source"
+	"github.com/weftnet/weft/vmistatus"
 )
 
 // Reporter watches the VMIs of one node.
@@ -53,6 +54,8 @@ type trackedVM struct {
 	problems  problems
 	reverted  bool // publishing has no effect on this VMI
 	writes    writeLimiter
+
+	addressed int // the last result of addressedNICs
 }
 
 // New returns a Reporter. It makes no requests until Run is called.
@@ -222,6 +225,7 @@ func (r *Reporter) track(ctx context.Context, key string, vmi *v1.VirtualMachine
 	if w != nil && vmi != nil && w.uid == string(vmi.UID) && w.pod == pod.UID {
 		if run {
 			w.watcher.SetFrozen(frozen(vmi))
+			w.followStatus(vmi)
 		}
 		return w
 	}
@@ -254,11 +258,32 @@ func (r *Reporter) track(ctx context.Context, key string, vmi *v1.VirtualMachine
 		Times: r.cfg.Times, Log: r.cfg.Log,
 	})
 	n.watcher.SetFrozen(frozen(vmi))
+	n.addressed = addressedNICs(vmi)
 	r.byPod[pod.UID] = key
 	watchers.Go(func() {
 		_ = n.watcher.Run(ctx) // always nil
 	})
 	return n
+}
+
+// followStatus polls the guest when KubeVirt lists the first address of a NIC. Both poll ever less often, so KubeVirt
+// can see a late address minutes before the watcher would.
+func (w *trackedVM) followStatus(vmi *v1.VirtualMachineInstance) {
+	addressed := addressedNICs(vmi)
+	if addressed > w.addressed {
+		w.watcher.Poke()
+	}
+	w.addressed = addressed
+}
+
+// addressedNICs counts the interfaces of the spec for which a VMI's status has an address.
+func addressedNICs(vmi *v1.VirtualMachineInstance) (count int) {
+	for _, nic := range vmi.Status.Interfaces {
+		if nic.Name != "" && slices.ContainsFunc(nic.IPs, vmistatus.IsUsable) {
+			count++
+		}
+	}
+	return count
 }
 
 var errNoLauncher = errors.New("the VMI has no running launcher pod on this node")

@@ -523,3 +523,53 @@ func TestHugeGuestIsTruncatedOrExplained(t *testing.T) {
 		})
 	}
 }
+
+func TestEveryNICsFirstAddressIsPolledFor(t *testing.T) {
+	const none, leased = "fe80::2", "192.168.60.51"
+	for _, pluggedAfter := range []time.Duration{0, time.Hour + time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			f := libvirttest.New("ns_vm")
+			_, latest := startWatcher(t, f)
+			<-time.After(pluggedAfter)
+			synctest.Wait()
+			f.AddNIC(none)
+			f.SendEvent()
+			<-time.After(20 * time.Second)
+			f.AddNIC(leased)
+			<-time.After(2 * defaultFast)
+			if got := fmt.Sprint(latest().Domain.Guest); !strings.Contains(got, leased) {
+				t.Errorf("plugged after %s: the guest has %s, want %s", pluggedAfter, got, leased)
+			}
+
+			f.AddNIC(none) // as a trunk has
+			<-time.After(10 * time.Minute)
+			before := f.AgentCalls()
+			<-time.After(10 * defaultSlow)
+			if calls := f.AgentCalls() - before; calls > 11 {
+				t.Errorf("a trunk causes %d calls in 10 slow intervals", calls)
+			}
+		})
+	}
+}
+
+func TestATrunkLeavesTheRetriesOfAFailedCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := libvirttest.New("ns_vm")
+		f.AddNIC("fe80::2")
+		_, latest := startWatcher(t, f)
+		<-time.After(time.Hour)
+		f.Set(func() {
+			f.Guest = func(bool) ([]byte, uint32) { return libvirttest.Failure(86, "QEMU guest agent is not connected"), 1 }
+		})
+		f.SendEvent()
+		<-time.After(2 * time.Second)
+		if latest().Domain.GuestErr == nil {
+			t.Fatal("the failure was not read")
+		}
+		f.AddNIC("fe80::2")
+		<-time.After(2 * defaultFast)
+		if err := latest().Domain.GuestErr; err != nil {
+			t.Errorf("the call was not retried: %v", err)
+		}
+	})
+}

@@ -64,7 +64,7 @@ func TestKubeVirt(t *testing.T) {
 			t.Log(r.cp.Kubectl(r.ctx(), "", "--namespace="+r.ns, "get", "vmi,vmim,vminr,events", "--output=yaml"))
 			t.Log(r.cp.Kubectl(r.ctx(), "", "--namespace="+r.ns, "logs", "--selector=kubevirt.io=virt-launcher", "--tail=40"))
 		}
-		if _, err := r.cp.Kubectl(r.ctx(), "", "--namespace="+r.ns, "delete", "vm,vmim", "--all", "--timeout="+limit.String()); err != nil {
+		if _, err := r.cp.Kubectl(r.ctx(), "", "--namespace="+r.ns, "delete", "vm,vmi,vmim", "--all", "--timeout="+limit.String()); err != nil {
 			t.Error(err)
 		}
 	})
@@ -99,9 +99,11 @@ func TestKubeVirt(t *testing.T) {
 	}
 	r.create("other", "lan")
 	r.event("other", "no free address")
+	r.kubectl("delete", "vm/"+vmName, "pod/other")
+	r.reportsFirstAddresses()
 }
 
-// withKubeVirt installs KubeVirt on two further nodes, and enables IPAM and reports.
+// withKubeVirt installs KubeVirt on two further nodes, and enables IPAM, hot-plug and reports.
 func (r *rig) withKubeVirt() {
 	r.t.Helper()
 	must := func(err error) {
@@ -119,7 +121,7 @@ func (r *rig) withKubeVirt() {
 			"--filename=../../../deploy/vmi/report/policy.yaml", "--filename=../../../deploy/vmi/report/crd-vminetworkreports.yaml")
 		must(err)
 	})
-	r.overlaid(reportsVMs, "ipam", "vmi", "vmi/report")
+	r.overlaid(reportsVMs, "ipam", "upkeep", "vmi", "vmi/report")
 	for range 2 {
 		node, err := r.cp.StartNode(r.t.Context())
 		must(err)

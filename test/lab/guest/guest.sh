@@ -13,9 +13,19 @@ agent_stop() {
 	kill "$(cat /run/qemu-ga.pid)"
 	while [ -e /run/qemu-ga.pid ]; do sleep 0.1; done
 }
+# Each further NIC, also a hot-plugged one, gets 198.18.N.2 some seconds after it appears, as from a DHCP server.
+address_later_nics() {
+	for n in 1 2; do
+		until [ -e /sys/class/net/eth$n ]; do sleep 1; done
+		ip link set eth$n up
+		sleep 8
+		ip addr add 198.18.$n.2/24 dev eth$n
+	done
+}
 n=15
 for dev in /sys/class/net/eth*; do
 	[ -e "$dev" ] || continue
+	grep -q weft.masquerade /proc/cmdline && [ "${dev##*/}" != eth0 ] && continue
 	echo 0 >"/proc/sys/net/ipv6/conf/${dev##*/}/accept_ra" # QEMU offers one
 	ip link set "${dev##*/}" up
 	ip addr add "10.0.$n.15/24" dev "${dev##*/}"
@@ -26,6 +36,7 @@ if grep -q weft.masquerade /proc/cmdline; then # under KubeVirt, which has no su
 	ip addr flush dev eth0
 	ip addr add 10.0.2.2/24 dev eth0
 	ip route add default via 10.0.2.1
+	address_later_nics &
 	exec nc -ll -p 7 -e cat
 fi
 exec 3<>"$(port weft.orders)"
