@@ -55,6 +55,7 @@ func TestVMInterfaces(t *testing.T) {
 		"forbidden":         {restricted + vmDoc("name: a", "lan", mac), []string{"forbidden-network" + macField}},
 		"bridge on macvlan": {nadDoc("lan", `"type":"macvlan"`) + vmDoc("name: a", "lan", "bridge: {}"), []string{bridged}},
 		"bridge on ipvlan":  {nadDoc("lan", `"plugins":[{"type":"ipvlan"},{"type":"tuning"}]`) + vmDoc("name: a", "lan", "bridge: {}"), []string{bridged}},
+		"the dhcp plugin":   {nadDoc("lan", `"type":"bridge","ipam":{"type":"dhcp"}`) + vmDoc("name: a", "lan", mac), []string{bridged}},
 		"passthru":          {text: nadDoc("lan", `"type":"macvlan","mode":"passthru"`) + vmDoc("name: a", "lan", mac)},
 		"another binding":   {text: nadDoc("lan", `"type":"macvlan"`) + vmDoc("name: a", "lan", "binding: {name: passt}")},
 	} {
@@ -170,4 +171,24 @@ func TestVMOnAClaimedVF(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestAGuestMayHaveOneDefaultRoute(t *testing.T) {
+	const podNetwork = "{name: pod, pod: {}}, "
+	lan := nadDoc("lan", `"type":"bridge","ipam":{"type":"weft-ipam","range":"192.0.2.10-192.0.2.99/24","gateway":"192.0.2.1","routes":[{"dst":"0.0.0.0/0"}]}`)
+	wan := replaced(lan, "lan", "wan", "192.0.2", "198.51.100")
+	vm := vmDoc("name: a", "lan", "bridge: {}")
+	wantOnly(t, lan+replaced(vm, podNetwork, ""), "", "")
+	wantOnly(t, lan+vm, rule.SecondDefaultRoute, "default/lan")
+	wantOnly(t, lan+wan+replaced(vm, podNetwork, "{name: b, multus: {networkName: wan}}, "), rule.SecondDefaultRoute, "default/lan")
+}
+
+func TestVirtualMachinePool(t *testing.T) {
+	const pool = `---
+{apiVersion: pool.kubevirt.io/v1beta1, kind: VirtualMachinePool, metadata: {name: p}, spec: {replicas: 3, virtualMachineTemplate: {spec: {template: {spec: {
+  networks: [{name: a, multus: {networkName: lan}}], domain: {devices: {interfaces: [{name: a, bridge: {}}]}}}}}}}}`
+	lan := nadDoc("lan", `"type":"bridge"`)
+	wantOnly(t, lan+pool, "", "")
+	wantOnly(t, lan+replaced(pool, "bridge: {}", `bridge: {}, macAddress: "02:00:00:00:00:01"`), rule.FixedAddressReplicas, "VirtualMachinePool")
+	wantOnly(t, pool, rule.UncheckedInput, "is not in the input")
 }

@@ -189,3 +189,39 @@ func TestOnlyAWholeWordInATemplateExcusesAMissingNetwork(t *testing.T) {
 		}
 	}
 }
+
+func TestAPatchKeepsTheWarningsOfItsBase(t *testing.T) {
+	const vmPatch = "{apiVersion: kubevirt.io/v1, kind: VirtualMachine, metadata: {name: a}, spec: {runStrategy: Always, template: {}}}"
+	const patch = "{apiVersion: apps/v1, kind: Deployment, metadata: {name: d}, spec: {template: {spec: {containers: [{name: a, image: b}]}}}}"
+	static := macvlan("lan", "static", "")
+	for name, c := range map[string]struct {
+		base, overlay string
+		id            rule.ID
+		warns         bool
+	}{
+		"no address":                   {static + deploymentDoc("", ""), patch, rule.NoAddress, true},
+		"a VM on macvlan":              {nadDoc("lan", `"type":"macvlan"`) + vmDoc("name: a", "lan", "bridge: {}"), vmPatch, rule.UnusableVMBinding, true},
+		"the overlay adds the address": {static + deploymentDoc("", ""), deploymentDoc("", `,"ips":["192.0.2.9/24"]`), rule.NoAddress, false},
+		"the overlay has another NAD":  {macvlan("lan", "dhcp", "") + deploymentDoc("", ""), static + "---\n" + patch, rule.NoAddress, false},
+	} {
+		r := tree{"base/all.yaml": c.base, "overlay/patch.yaml": c.overlay}.lint(t, ".")
+		if got := positions(r.Warnings); strings.Contains(got, string(c.id)) != c.warns || len(r.Faults) > 0 {
+			t.Errorf("%s: got the warnings %q and the faults %v, want %s: %t", name, got, r.Faults, c.id, c.warns)
+		}
+	}
+}
+
+func TestAnOperatorMayCreateANetwork(t *testing.T) {
+	const sriov, missing = "apiVersion: sriovnetwork.openshift.io/v1, kind: SriovNetwork, ", "pod.yaml:6 missing-network"
+	for object, faults := range map[string]string{
+		sriov + "metadata: {name: iot, namespace: operator}, spec: {networkNamespace: default}": "",
+		"apiVersion: k8s.ovn.org/v1, kind: ClusterUserDefinedNetwork, metadata: {name: iot}":    "",
+		sriov + "metadata: {name: iot, namespace: operator}":                                    missing,
+		sriov + "metadata: {name: iot2}":                                                        missing,
+	} {
+		r := tree{"network.yaml": "{" + object + "}", "pod.yaml": repoPod}.lint(t, ".")
+		if got := positions(r.Faults); got != faults || faults == "" && positions(r.Warnings) != "pod.yaml:6 unchecked-input" {
+			t.Errorf("%s: got the faults %q and the warnings %v, want %q or else one warning", object, got, r.Warnings, faults)
+		}
+	}
+}

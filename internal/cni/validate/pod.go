@@ -94,7 +94,7 @@ func checkRequest(pod string, r Request, network *Addressing) (found []rule.Find
 	if len(r.IPs) == 0 {
 		return found
 	}
-	usable := network.usable()
+	usable := network.Usable()
 	for i, ip := range r.IPs {
 		field := fmt.Sprintf("%s.ips[%d]", r.Field, i)
 		host, _, hasLength := strings.Cut(ip, "/")

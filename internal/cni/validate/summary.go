@@ -49,3 +49,14 @@ func Outline(config string) (s Summary) {
 	}
 	return s
 }
+
+// NeedsPodLinks reports whether a network builds on interfaces that the pod has from other networks, as a bond of
+// two VFs does.
+func NeedsPodLinks(config string) bool {
+	network, _ := netconf.ParseNetwork([]byte(config), "") // an invalid one has no plugins
+	if len(network.Plugins) == 0 {
+		return false
+	}
+	conf := network.Plugins[0].Settings()
+	return conf.LinksInContainer || conf.LinkInContainer
+}

@@ -1,0 +1,66 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package vmi_test
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/manual"
+)
+
+// The control plane is the router, and also a client behind it.
+const guideRouter, farClient = "192.168.60.1", "198.51.100.7"
+
+// applyLease is a script for udhcpc. As RFC 3442 requires, classless routes replace the router option.
+const applyLease = `#!/bin/sh
+test "$1" = bound || exit 0
+set -- ${staticroutes:-${router:+0.0.0.0/0 $router}}
+while test $# -gt 1; do /usr/bin/ip route replace $1 via $2 dev $interface; shift 2; done`
+
+// reachesOtherSubnets follows that section of the guide, for a VM with the pod network and for one without.
+func (r *guideRig) reachesOtherSubnets() {
+	section := manual.Prose(r.t, "guides/kubevirt.md", "Reach other subnets")
+	routes := regexp.MustCompile(`"routes": \[.*?]`).FindAllString(section, -1)
+	if len(routes) != 2 {
+		r.t.Fatalf("the section has the routes %q, want two", routes)
+	}
+	check(r.t, lab.Cluster(r.t).Script(r.t.Context(), "ip address add "+farClient+" dev lo"))
+	if r.answersFarClient() == nil {
+		r.t.Fatal("the guest answers the client without a route")
+	}
+
+	r.restartWithRoutes(routes[0], "")
+	check(r.t, r.answersFarClient())
+	r.script(r.data.guest, "ip route show default | grep 'dev pod'")
+
+	r.withoutPodNetwork = true
+	r.restartWithRoutes(routes[1], "/name: default/d")
+	check(r.t, r.answersFarClient())
+	r.script(r.data.guest, "ip route show default | grep 'via "+guideRouter+" dev eth0'")
+}
+
+// restartWithRoutes adds routes to the example's ipam, and makes a further edit with sed.
+func (r *guideRig) restartWithRoutes(routes, edit string) {
+	r.t.Helper()
+	out := r.run(fmt.Sprintf(`sed 's|"sticky": true,|& "gateway": "%s", %s,|; %s' examples/cluster/vm.yaml >routed.yaml
+		weft lint -f routed.yaml; kubectl apply -f routed.yaml`, guideRouter, routes, edit))
+	if !strings.Contains(out, "0 faults, 0 warnings") {
+		r.t.Errorf("want no finding, got:\n%s", out)
+	}
+	r.restartAsShown(r.nodes[0])
+}
+
+// answersFarClient gives the guest the routes of its lease, and pings it. A dummy link plays the NIC on the pod network.
+func (r *guideRig) answersFarClient() error {
+	r.t.Helper()
+	if !r.withoutPodNetwork {
+		r.script(r.data.guest, "ip link add pod up type dummy; ip address add 10.0.2.2/24 dev pod; ip route add default via 10.0.2.1")
+	}
+	r.step("the guest's routes:\n%s", r.script(r.data.guest, "echo "+lab.Quote(applyLease)+` >/tmp/lease; chmod 755 /tmp/lease
+		udhcpc -i eth0 -f -q -n -t 30 -T 2 -O staticroutes -s /tmp/lease; ip route`))
+	return lab.Cluster(r.t).Script(r.t.Context(), "busybox ping -c1 -W10 -I "+farClient+" "+r.data.ips[0])
+}
