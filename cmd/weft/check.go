@@ -5,6 +5,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"os"
 	"os/signal"
 	"slices"
@@ -31,7 +32,7 @@ func newCheck() *cobra.Command {
 	flags.StringSliceVar(&o.Nodes, "node", nil, "nodes to check, separated by commas (default: all ready nodes)")
 	flags.StringVarP(&o.Selector, "selector", "l", "", "label selector for the nodes")
 	flags.IntVar(&o.MaxNodes, "max-nodes", 20, "check at most this many nodes; each takes one address from the network")
-	flags.StringSliceVar(&o.IPs, "ip", nil, "for static IPAM: one unused address per node, such as 192.0.2.10/24")
+	flags.StringSliceVar(&o.IPs, "ip", nil, "for static or host-local IPAM: one unused address per node, such as 192.0.2.10/24")
 	flags.StringVar(&o.Image, "image", "", "Weft image for the probe pods (default: the agent's image)")
 	flags.DurationVar(&o.Timeout, "timeout", 2*time.Minute, "timeout for each of the two phases: starting the probe pods, and measuring")
 	flags.StringVarP(&format, "output", "o", "table", "table or json")
@@ -44,7 +45,8 @@ func newCheck() *cobra.Command {
 and measures the largest UDP packet that gets from each pod to each other pod. It also tests the
 gateway, and whether another host uses a pod's address. For a path that fails, it names the causes that
 fit the evidence. With one node it tests only the gateway and the address. The pods run in the network's namespace and
-are deleted afterwards, also on Ctrl-C.
+are deleted afterwards, also on Ctrl-C. If they could harm a node or another host, the command asks first on a
+terminal, and otherwise warns.
 
 Exit codes: 0 the network works, 1 a problem was found or the check failed, 2 invalid usage.`,
 		Example: "  weft check network lan -n shop\n  weft check network lan --node worker-1,worker-2 -o json",
@@ -77,6 +79,9 @@ func checkNetwork(cmd *cobra.Command, s *sources, o netcheck.Options, name, form
 	// Ctrl-C also ends the reader in "weft check ... 2>&1 | tee"; cleanup must survive that.
 	signal.Ignore(syscall.SIGPIPE)
 	o.Progress = cmd.ErrOrStderr()
+	if isInteractive(cmd) {
+		o.Confirm = func(ctx context.Context) bool { return confirm(ctx, cmd, "Start the probe pods anyway?") }
+	}
 	report, err := netcheck.Run(cmd.Context(), client, o)
 	if report == nil {
 		return err

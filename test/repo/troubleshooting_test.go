@@ -15,6 +15,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/weftnet/weft/internal/cause"
 )
 
 // stringConstants returns every string constant in the product, with format verbs replaced by "…".
@@ -139,6 +141,16 @@ func TestContainsMessage(t *testing.T) {
 	} {
 		if got := containsMessage(sources, message); got != want {
 			t.Errorf("%q: %v", message, got)
+		}
+	}
+}
+
+// A NIC that joins a bridge stops serving its addresses. Only the remedy for a pod's own veth has that command.
+func TestNoMessageAddsAnUplinkWithIP(t *testing.T) {
+	command := regexp.MustCompile(`ip link set .*master`)
+	for _, text := range stringConstants(t) {
+		if command.MatchString(text) && text != cause.RemedyRejoin {
+			t.Errorf("a message advises %q", text)
 		}
 	}
 }

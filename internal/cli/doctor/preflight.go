@@ -130,8 +130,6 @@ func (d *ClusterDoctor) checkInstallPermissions(ctx context.Context) {
 	d.OK(checks.Rights, "you may create CRDs, cluster roles, admission policies and DaemonSets")
 }
 
-const ciliumRemedy = "set cni.exclusive=false in Cilium's Helm values and restart the Cilium pods"
-
 // checkOtherSoftware looks for DaemonSets and settings that affect Weft.
 func (d *ClusterDoctor) checkOtherSoftware(ctx context.Context) {
 	d.checkWhereaboutsStopped(ctx)
@@ -163,16 +161,6 @@ func (r *Report) checkHotPlugController(set *daemonset.Set) {
 	if set.IsHotPlugController() {
 		r.AddAt(ResultWarn, checks.HotPlug, set.String(), "", "needs the Multus daemon and does not work with Weft",
 			"remove it together with Multus, and enable Weft's hot-plug with the Helm value upkeep.hotPlug=true")
-	}
-}
-
-func (d *ClusterDoctor) checkCilium(ctx context.Context, namespace string) {
-	configs, err := rest.List[corev1.ConfigMap](ctx, d.api, rest.Query{Resource: rest.ConfigMaps(), Namespace: namespace, Fields: "metadata.name=cilium-config"})
-	if err != nil {
-		d.Skip("Cilium's cni.exclusive setting: %v", err)
-	}
-	if len(configs) == 1 && configs[0].Data["cni-exclusive"] == "true" {
-		d.AddAt(ResultFault, checks.Cilium, "ConfigMap "+namespace+"/cilium-config", "cni-exclusive", "is true, so Cilium disables Weft's CNI configuration", ciliumRemedy)
 	}
 }
 

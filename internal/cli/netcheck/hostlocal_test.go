@@ -19,8 +19,8 @@ import (
 
 // holder is a pod with addresses on a network, by default on default/lan.
 type holder struct {
-	node, ips, network string
-	pulling            bool
+	node, ips, network, mac string
+	pulling                 bool
 }
 
 func (h holder) manifest(name string) string {
@@ -29,8 +29,8 @@ func (h holder) manifest(name string) string {
 	if h.pulling {
 		status = "{phase: Pending}"
 	}
-	return fmt.Sprintf(`{kind: Pod, spec: {nodeName: %s}, status: %s, metadata: {name: %s, namespace: shop, annotations: {%s: '[{"name":%q,"ips":%s}]'}}}`,
-		h.node, status, name, plan.StatusAnnotation, cmp.Or(h.network, "default/lan"), ips)
+	return fmt.Sprintf(`{kind: Pod, spec: {nodeName: %s}, status: %s, metadata: {name: %s, namespace: shop, annotations: {%s: '[{"name":%q,"ips":%s,"mac":%q}]'}}}`,
+		h.node, status, name, plan.StatusAnnotation, cmp.Or(h.network, "default/lan"), ips, h.mac)
 }
 
 // requestedBy returns the addresses in a probe pod's annotation, separated by +.
@@ -63,13 +63,20 @@ func TestProbePodsAvoidUsedAddresses(t *testing.T) {
 	small := macvlan + hostLocal(`"subnet":"192.0.2.0/29"`) // .2 to .6
 	dualStack := macvlan + hostLocal(`"ranges":[[{"subnet":"192.0.2.0/24"}],[{"subnet":"2001:db8::/64"}]]`)
 	chain := `"plugins":[{` + macvlan + subnet + `},{` + macvlan + hostLocal(`"subnet":"198.51.100.0/24"`) + `}]`
+	const (
+		onLAN, sharedRange = `{"addresses":{"eth1":["192.0.2.3","192.0.2.5"]}}`, "also covers other hosts, such as 192.0.2."
+		whereabouts        = macvlan + `"ipam":{"type":"whereabouts","range":"192.0.2.0/24"}`
+		mac, usedMAC       = `"mac":"02-00-00-00-00-AB"`, "the MAC address of pod shop/pod-0"
+	)
+	hub := holder{node: "n1", network: "shop/original", mac: "02:00:00:00:00:ab"}
+	leased := []holder{{node: "n1", ips: "192.0.2.120", network: "default/leased"}}
 	web := []holder{{node: "n1", ips: "192.0.2.2"}}
 	for name, tc := range map[string]struct {
 		config, annotations string
 		holders             []holder
 		nodes, ips          string // flags; both nodes by default
 		report              string // of the agent on n2
-		listStatus          int    // of the first list of pods
+		listStatus          int    // of the lists of pods in all namespaces
 
 		want, refusal, warning string
 	}{
@@ -116,7 +123,33 @@ func TestProbePodsAvoidUsedAddresses(t *testing.T) {
 		"a tenant":      {config: macvlan + subnet, holders: web, listStatus: http.StatusForbidden, want: "any any", warning: "cannot list"},
 		"a failed list": {config: macvlan + subnet, listStatus: http.StatusBadRequest, refusal: "name them with --ip"},
 
-		"--ip": {config: macvlan + subnet, holders: web, ips: "192.0.2.8/24 192.0.2.9/24", want: "192.0.2.8/24 192.0.2.9/24"},
+		"a node beside a pod":        {config: macvlan + subnet, holders: web, report: onLAN, want: "192.0.2.4 192.0.2.6", warning: "with --ip"},
+		"a node in an unused range":  {config: macvlan + subnet, report: onLAN, want: "192.0.2.6 192.0.2.7", warning: sharedRange},
+		"a node, and no requests":    {config: macvlan + subnet, annotations: forbid + "ips", report: onLAN, want: "any any", warning: sharedRange},
+		"a node in a chain's range":  {config: chain, report: onLAN, want: "any any", warning: sharedRange},
+		"a node in a routed range":   {config: routed + subnet, report: onLAN, want: "any any", warning: "the node address 192.0.2.3"},
+		"a node that is the gateway": {config: routed + subnet, report: `{"addresses":{"br1":["192.0.2.1"]}}`, want: "any any"},
+		"a node outside the range":   {config: macvlan + hostLocal(`"subnet":"192.0.2.0/24","rangeStart":"192.0.2.200"`), report: onLAN, want: "any any"},
+		"a node's IPv6 address":      {config: dualStack, report: `{"addresses":{"eth1":["2001:db8::2"]}}`, want: "2001:db8::3 2001:db8::4"},
+		"a pod with a lease":         {config: macvlan + subnet, holders: leased, want: "192.0.2.121 192.0.2.122", warning: sharedRange},
+
+		"whereabouts":                  {config: whereabouts, holders: web, want: "any any"},
+		"whereabouts and a node":       {config: whereabouts, report: onLAN, want: "any any", warning: sharedRange},
+		"whereabouts and a lease":      {config: whereabouts, holders: leased, want: "any any", warning: sharedRange},
+		"whereabouts that Weft serves": {config: whereabouts, holders: leased, nodes: "n2", report: `{"ipam":["whereabouts"]}`, want: "any"},
+
+		"an unused MAC":           {config: macvlan + mac, holders: web, want: "any any"},
+		"a used MAC":              {config: macvlan + mac, holders: []holder{hub}, refusal: usedMAC},
+		"a starting pod's MAC":    {config: macvlan + mac, holders: []holder{{node: "n1", mac: hub.mac, pulling: true}}, refusal: usedMAC},
+		"a MAC in tuning":         {config: `"plugins":[{"type":"macvlan"},{"type":"tuning",` + mac + `}]`, holders: []holder{hub}, refusal: usedMAC},
+		"a MAC in args":           {config: `"type":"bridge","args":{"cni":{` + mac + `}}`, holders: []holder{hub}, refusal: usedMAC},
+		"a MAC on a local bridge": {config: routed + mac, holders: []holder{hub}, nodes: "n2", want: "any"},
+		"a MAC and a tenant":      {config: macvlan + mac, listStatus: http.StatusForbidden, want: "any any", warning: "cannot list"},
+
+		"--ip beside a node":                {config: macvlan + subnet, report: onLAN, nodes: "n1", ips: "192.0.2.8/24", want: "192.0.2.8/24"},
+		"--ip of a node":                    {config: `"master":"eth1",` + static, report: onLAN, nodes: "n1", ips: "192.0.2.3/24", refusal: "address of node n2"},
+		"--ip of a node on an unknown link": {config: static, report: onLAN, nodes: "n1", ips: "192.0.2.3/24", want: "192.0.2.3/24", warning: "address of node n2"},
+		"--ip":                              {config: macvlan + subnet, holders: web, ips: "192.0.2.8/24 192.0.2.9/24", want: "192.0.2.8/24 192.0.2.9/24"},
 		"--ip for one family of two": {
 			config: dualStack, holders: []holder{{node: "n1", ips: "192.0.2.2 2001:db8::2"}}, ips: "192.0.2.8/24 192.0.2.9/24",
 			want: "192.0.2.8/24+2001:db8::3 192.0.2.9/24+2001:db8::4",
@@ -135,6 +168,7 @@ func TestProbePodsAvoidUsedAddresses(t *testing.T) {
 			server, api, o := newCluster(t, "{}")
 			server.Apply(fmt.Sprintf(`{kind: NetworkAttachmentDefinition, metadata: {name: lan, annotations: {%s}}, spec: {config: '{"cniVersion":"1.0.0",%s}'}}`,
 				tc.annotations, tc.config))
+			server.Apply(`{kind: NetworkAttachmentDefinition, metadata: {name: leased}, spec: {config: '{"type":"macvlan","ipam":{"type":"dhcp"}}'}}`)
 			for i, h := range tc.holders {
 				pod := fmt.Sprint("pod-", i)
 				server.Apply(h.manifest(pod))
@@ -144,7 +178,11 @@ func TestProbePodsAvoidUsedAddresses(t *testing.T) {
 				tc.report + `'}, labels: {app.kubernetes.io/name: weft, app.kubernetes.io/component: agent}}}`)
 			defer api.DeletePod(context.WithoutCancel(t.Context()), "kube-system", "agent")
 			if tc.listStatus != 0 {
-				server.Inject(kubetest.Fault{Verb: "list", Resource: "pods", Times: 1, Status: tc.listStatus})
+				lists := 2 // of the agents, and of all pods
+				if strings.Contains(tc.config, mac) {
+					lists = 1
+				}
+				server.Inject(kubetest.Fault{Verb: "list", Resource: "pods", Times: lists, Status: tc.listStatus})
 			}
 			var progress strings.Builder
 			o.Nodes = strings.Fields(cmp.Or(tc.nodes, "n1 n2"))
@@ -167,6 +205,9 @@ func TestProbePodsAvoidUsedAddresses(t *testing.T) {
 			}
 			if printed := progress.String(); !strings.Contains(printed, tc.warning) || tc.warning == "" && printed != "" {
 				t.Errorf("printed %q, want %q", printed, tc.warning)
+			}
+			if c.risky != (tc.warning != "") {
+				t.Errorf("a terminal gets a question: %t, want one after each warning", c.risky)
 			}
 			r := c.report()
 			if warns := strings.Contains(fmt.Sprint(r.Warnings), "host-local"); len(r.Problems) > 0 || warns != (len(c.members[0].chosen) > 0) {

@@ -4,6 +4,7 @@
 package e2e_test
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -32,23 +33,67 @@ func TestCheckSparesHostLocalPods(t *testing.T) {
 
 	// The first run leaves the IPv6 addresses to the command, and the second all.
 	for _, flags := range [][]string{{"--ip=10.76.0.100/24,10.76.0.101/24"}, nil} {
-		args := append([]string{"check", "network", r.ns + "/spared", "--kubeconfig=" + r.cp.Kubeconfig}, flags...)
-		cmd := exec.CommandContext(t.Context(), lab.Program(t, "weft"), args...)
-		var out strings.Builder
-		cmd.Stdout, cmd.Stderr = &out, &out
-		done := make(chan error, 1)
-		go func() { done <- cmd.Run() }()
-		broken := exchangeUntil(done, connections)
-		err := <-done
-		r.step("weft %s\n%s", strings.Join(args, " "), &out)
-		if broken != nil {
-			t.Errorf("the client lost the pod: %v", broken)
-		}
-		if err != nil || !containsAll(out.String(), []string{"works between these 2 nodes", "Warning:", "host-local"}) {
+		out, err := r.checkBeside(connections, "spared", flags...)
+		if err != nil || !containsAll(out, []string{"works between these 2 nodes", "Warning:", "host-local"}) {
 			t.Errorf("got %v, want a working network and a warning about host-local", err)
 		}
 	}
 	r.remove("web")
+}
+
+// The next free addresses above a pod's are those of the nodes, and a copy of that pod's NAD has its MAC address.
+func TestCheckSparesNodesAndMACs(t *testing.T) {
+	needs(t, twoNodes)
+	r := newRig(t)
+	outside := newOutside(t)
+	r.addLAN(outside, "shared", "10.72.0.1")
+	var connections []tcpConnection
+	for i, node := range r.cp.Nodes() {
+		address := fmt.Sprint("10.72.0.", 10+i)
+		netns(node.PID()).run(t, "ip address add "+address+"/24 dev shared")
+		connections = append(connections, r.openTCP(outside, netns(node.PID()), address))
+	}
+	const macvlan, mac = `{"cniVersion":"1.0.0","type":"macvlan","master":"shared",%s}`, `"mac":"02:00:00:00:72:09"`
+	r.nad("fixed", fmt.Sprintf(macvlan, mac+`,"ipam":{"type":"static","addresses":[{"address":"10.72.0.9/24"}]}`))
+	r.nad("copy", fmt.Sprintf(macvlan, mac))
+	r.nad("whole", fmt.Sprintf(macvlan, `"ipam":{"type":"host-local","subnet":"10.72.0.0/24"}`))
+	r.nad("unused", fmt.Sprintf(macvlan, `"ipam":{"type":"host-local","subnet":"10.72.0.0/24","rangeStart":"10.72.0.10"}`))
+	r.create("web", "fixed")
+	connections = append(connections, r.openTCP(outside, netns(r.pid(r.running("web"))), "10.72.0.9"))
+	r.wait("the agents to report the nodes' addresses", func() error {
+		reports := r.kubectl("get", "pods", "--namespace="+agentNamespace, "--output=jsonpath={.items[*].metadata.annotations}")
+		if !containsAll(reports, []string{"10.72.0.10", "10.72.0.11"}) {
+			return errors.New(reports)
+		}
+		return nil
+	})
+
+	for _, network := range []string{"whole", "unused"} {
+		out, err := r.checkBeside(connections, network)
+		succeeds(t, err)
+		has(t, out, networkWorks, "also covers other hosts", "--ip")
+	}
+	out, err := r.checkBeside(connections, "copy")
+	has(t, fmt.Sprint(err, out), "exit status 2", "the MAC address of pod "+r.ns+"/web")
+	r.remove("web")
+}
+
+// checkBeside runs weft check network, while the connections must keep carrying data.
+func (r *rig) checkBeside(connections []tcpConnection, network string, flags ...string) (string, error) {
+	r.t.Helper()
+	args := append([]string{"check", "network", r.ns + "/" + network, "--kubeconfig=" + r.cp.Kubeconfig}, flags...)
+	cmd := exec.CommandContext(r.t.Context(), lab.Program(r.t, "weft"), args...)
+	var out strings.Builder
+	cmd.Stdout, cmd.Stderr = &out, &out
+	done := make(chan error, 1)
+	go func() { done <- cmd.Run() }()
+	broken := exchangeUntil(done, connections)
+	err := <-done
+	r.step("weft %s\n%s", strings.Join(args, " "), &out)
+	if broken != nil {
+		r.t.Errorf("the client lost a connection: %v", broken)
+	}
+	return out.String(), err
 }
 
 // tcpConnection holds both ends of a connection.

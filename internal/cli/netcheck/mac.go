@@ -1,0 +1,57 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package netcheck
+
+import (
+	"context"
+	"encoding/json"
+	"net"
+	"slices"
+
+	"github.com/weftnet/weft/internal/cli"
+	"github.com/weftnet/weft/internal/cli/get"
+)
+
+// checkFixedMAC refuses a NAD that would give the probe pods the MAC address of a pod or VM. The switch would then send
+// its frames to another node. Every network counts, because the copy of a NAD keeps its MAC.
+func (c *check) checkFixedMAC(ctx context.Context) error {
+	macs := c.fixedMACs()
+	if len(macs) == 0 {
+		return nil
+	}
+	list, err := get.VisibleAddresses(ctx, c.api, c.Namespace)
+	if err != nil {
+		c.risk("cannot tell whether a pod uses the network's MAC address: %v", err)
+		return nil
+	}
+	local := c.isLocal(ctx)
+	for _, a := range slices.Concat(list.Addresses, list.Unconfirmed) {
+		if slices.Contains(macs, a.MAC) && (!local || slices.Contains(c.nodeNames(), a.Node)) {
+			return cli.Usagef("network %s would give the probe pods the MAC address of %s; check a copy of the NAD without mac", c.Network, a.Holder())
+		}
+	}
+	if list.OneNamespace {
+		c.risk("a pod in a namespace that you cannot list may use the network's MAC address; check a copy of the NAD without mac")
+	}
+	return nil
+}
+
+// fixedMACs reads all keys from which plugins take a MAC address.
+func (c *check) fixedMACs() (macs []string) {
+	type keys struct{ MAC string }
+	for _, p := range c.plugins {
+		var conf struct {
+			MAC           string
+			Args          struct{ CNI keys }
+			RuntimeConfig keys
+		}
+		_ = json.Unmarshal(p.Conf, &conf) // the plugin refuses a wrong type
+		for _, text := range []string{conf.MAC, conf.Args.CNI.MAC, conf.RuntimeConfig.MAC} {
+			if mac, err := net.ParseMAC(text); err == nil {
+				macs = append(macs, mac.String())
+			}
+		}
+	}
+	return macs
+}
