@@ -5,8 +5,9 @@
 //
 //	deviceplugin RESOURCE PCI-ADDRESS...
 //
-// It discovers nothing. Like the real plugin, it writes a device-info file for each device, and gives
-// containers the variable PCIDEVICE_<RESOURCE> and the VFIO device nodes.
+// It discovers nothing. Like the real plugin, it gives containers the variable PCIDEVICE_<RESOURCE> and the VFIO
+// device nodes. It writes a device-info file only at allocation, and deletes its files when it starts. See Allocate
+// and cleanUp in https://github.com/k8snetworkplumbingwg/sriov-network-device-plugin/blob/v3.11.0/pkg/resources/server.go
 package main
 
 import (
@@ -39,16 +40,24 @@ type plugin struct {
 	devices  []string
 }
 
+const infoDir = "/var/run/k8s.cni.cncf.io/devinfo/dp"
+
+// fileName is the resource's name in those of its files.
+func (p *plugin) fileName() string { return strings.ReplaceAll(p.resource, "/", "-") }
+
+func (p *plugin) infoFile(device string) string {
+	return filepath.Join(infoDir, p.fileName()+"-"+device+"-device.json")
+}
+
 // serve returns only after an error.
 func (p *plugin) serve(ctx context.Context) error {
-	const infoDir = "/var/run/k8s.cni.cncf.io/devinfo/dp"
-	name := strings.ReplaceAll(p.resource, "/", "-")
+	name := p.fileName()
+	errs := []error{os.MkdirAll(infoDir, 0o755), os.RemoveAll(api.DevicePluginPath + name)}
 	for _, device := range p.devices {
-		info := fmt.Appendf(nil, `{"type":"pci","version":"1.1.0","pci":{"pci-address":%q}}`, device)
-		file := filepath.Join(infoDir, name+"-"+device+"-device.json")
-		if err := errors.Join(os.MkdirAll(infoDir, 0o755), os.WriteFile(file, info, 0o644)); err != nil {
-			return err
-		}
+		errs = append(errs, os.RemoveAll(p.infoFile(device)))
+	}
+	if err := errors.Join(errs...); err != nil {
+		return err
 	}
 	listener, err := net.Listen("unix", api.DevicePluginPath+name)
 	if err != nil {
@@ -102,6 +111,10 @@ func (p *plugin) Allocate(_ context.Context, request *api.AllocateRequest) (*api
 		given := &api.ContainerAllocateResponse{Envs: map[string]string{variable: strings.Join(container.GetDevicesIds(), ",")}}
 		for _, device := range container.GetDevicesIds() {
 			given.Devices = append(given.Devices, vfioNodes(device)...)
+			info := fmt.Appendf(nil, `{"type":"pci","version":"1.1.0","pci":{"pci-address":%q}}`, device)
+			if err := os.WriteFile(p.infoFile(device), info, 0o644); err != nil {
+				return nil, err
+			}
 		}
 		response.ContainerResponses = append(response.ContainerResponses, given)
 	}

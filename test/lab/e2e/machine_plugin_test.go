@@ -6,9 +6,6 @@ package e2e_test
 import (
 	"encoding/json"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -21,31 +18,30 @@ import (
 )
 
 // The recipes of docs/guides/dra.md for the SR-IOV device plugin carry traffic. That plugin, sriov-cni and
-// bond-cni are stand-ins; the VFs, the bond, host-device and testpmd are real.
+// bond-cni are stand-ins unless SRIOV_PROGRAMS is set; the VFs, the bond, host-device and testpmd are real.
 func TestDevicePluginGuide(t *testing.T) {
 	needs(t, vmNode)
 	base := newRig(t)
 	r := &pluginRig{manualRig: &manualRig{rig: base, sh: lab.NewShell(t, base.ns)}}
-	devicePlugin := r.compile("deviceplugin", filepath.Join(r.cp.Root(), "test/lab"), "build", "./deviceplugin")
-	bond := r.compile("bond", r.cp.Root(), "test", "-c", "-vet=off", "./test/machine")
+	programs := r.sriovPrograms()
 	r.pullBusybox()
 	r.pullTestpmd()
 	r.with("ipam")
 	r.nad("peer", `{"cniVersion":"1.0.0","type":"macvlan","master":"data","ipam":{"type":"static","addresses":[{"address":"10.58.0.1/24"}]}}`)
-	r.create("peer", "peer") // the first node's data link is on the network of the VM's NIC
-	r.vm = r.startMachine(seedNode)
+	r.create("peer", "peer")                                                    // the first node's data link is on the network of the VM's NIC
+	r.vm = r.withMachine(r.cp.StartMachine(t.Context(), seedNode, "xfrm_user")) // bond-cni opens all kinds of netlink socket
 	own := r.node
 	defer func() { r.node = own }()
 	r.node = r.vm.machine
-	r.vm.install("deviceplugin", devicePlugin)
+	r.installSRIOV(programs)
 	// A pod that starts before Weft's conflist exists gets only the primary network.
 	r.wait("Weft's conflist on the VM", func() error { return r.published("weft-cni", true) })
 	r.testpmdOnNIC()
-
-	r.vm.install("bond", bond)
-	r.write("/opt/cni/bin/bond", "#!/bin/sh\nWEFT_TEST_BOND=1 exec /opt/bond/bond\n")
-	r.vm.on("chmod 755 /opt/cni/bin/bond; ln -s host-device /opt/cni/bin/sriov") // it moves the VF, but sets no VLAN
-	r.bondedVFs(r.offerVFs())
+	offered := r.offerVFs()
+	r.bondedVFs(offered)
+	r.checksAnUntaggedNetwork()
+	r.deletesVFPodsAtOnce(offered)
+	r.collectsAnOrphanedVF()
 }
 
 // driverctl imitates that program's set-override, because the VM has neither bash nor udev.
@@ -66,30 +62,8 @@ type pluginRig struct {
 	vm *machineRig
 }
 
-// compile builds a static program with a go command, and returns it in the form that install takes.
-func (r *pluginRig) compile(name, module, verb string, args ...string) map[string]string {
-	r.t.Helper()
-	program := filepath.Join(r.t.TempDir(), name)
-	cmd := exec.CommandContext(r.t.Context(), "go", append([]string{verb, "-buildvcs=false", "-ldflags=-s -w", "-o", program}, args...)...)
-	cmd.Dir = module
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		r.t.Fatalf("build %s: %v\n%s", name, err, out)
-	}
-	return map[string]string{name: program}
-}
-
 // pluginResource is an entry of the device plugin's resourceList.
 type pluginResource struct{ ResourceName string }
-
-// offer starts a device plugin, and waits until the node has its devices.
-func (r *pluginRig) offer(resource pluginResource, devices ...string) {
-	r.t.Helper()
-	name := "intel.com/" + resource.ResourceName
-	r.vm.on(fmt.Sprintf("setsid /opt/deviceplugin/deviceplugin %s %s >/share/log/%s/%s.log 2>&1 &",
-		name, strings.Join(devices, " "), seedNode, resource.ResourceName))
-	r.prints("kubectl describe node "+seedNode+" | grep intel.com", fmt.Sprintf("%s: %d", name, len(devices)))
-}
 
 // offerVFs creates the guide's VFs and returns them by resource. The VM has one PF, so each resource gets
 // half of its VFs.
@@ -127,6 +101,9 @@ func (r *pluginRig) bondedVFs(offered [][]string) {
 		r.t.Errorf("the bond has the VFs %v, want one from each of %v", devices, offered)
 	}
 	r.healthy("sriov-pod", "bonded")
+	if out := r.run("weft explain pod bonded"); strings.Contains(out, "check network "+r.ns+"/bond") || !strings.Contains(out, "check network "+r.ns+"/port-a") {
+		r.t.Errorf("want check network for the bond's ports only, got:\n%s", out)
+	}
 
 	active := manual.Code(r.t, "guides/dra.md", "/proc/net/bonding")
 	r.prints(active, "Currently Active Slave: net1")
@@ -138,6 +115,7 @@ func (r *pluginRig) bondedVFs(offered [][]string) {
 		if nsenter -n$ns /usr/bin/ip link show bond0; then nsenter -n$ns /usr/bin/ip link set net1 down; fi
 	done`)
 	r.prints(active, "Currently Active Slave: net2")
+	r.keepsDeviceInfo("bonded", offered)
 	r.exec("sriov-pod", "sh", "-c", "echo after >>/tmp/sent")
 	r.prints("kubectl exec sriov-pod -- cat /tmp/echoed", "before\nafter")
 

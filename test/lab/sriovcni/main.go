@@ -1,0 +1,124 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+// Command sriovcni stands in for sriov-cni on a VM node of the lab. It applies the keys vlan, trust and spoofchk, and
+// leaves the link and IPAM to host-device.
+//
+// Like the real plugin, it neither sets nor resets what the NAD omits. See ApplyVFConfig and ResetVFConfig in
+// https://github.com/k8snetworkplumbingwg/sriov-cni/blob/v2.10.0/pkg/sriov/sriov.go
+//
+// Also like that, it resets nothing after the pod's namespace is gone, and fails the first DEL of a VF on vfio-pci.
+// See CmdDel in https://github.com/k8snetworkplumbingwg/sriov-cni/blob/v2.10.0/pkg/cnicommands/cni.go
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/containernetworking/cni/pkg/invoke"
+	"github.com/containernetworking/cni/pkg/skel"
+	"github.com/containernetworking/cni/pkg/version"
+	"github.com/vishvananda/netlink"
+)
+
+func main() { skel.PluginMainFuncs(skel.CNIFuncs{Add: add, Del: del}, version.All, "") }
+
+// settings are those of one VF. A zero field changes nothing.
+type settings struct {
+	DeviceID        string
+	VLAN            *int
+	Trust, SpoofChk string
+}
+
+// savedFile holds the settings that DEL restores.
+func savedFile(args *skel.CmdArgs) string {
+	return "/run/sriovcni-" + args.ContainerID + "-" + args.IfName
+}
+
+func add(args *skel.CmdArgs) error {
+	var wanted settings
+	if err := json.Unmarshal(args.StdinData, &wanted); err != nil {
+		return err
+	}
+	before, err := wanted.apply()
+	if err != nil {
+		return err
+	}
+	saved, _ := json.Marshal(before) // strings and numbers cannot fail
+	if err := os.WriteFile(savedFile(args), saved, 0o600); err != nil {
+		return err
+	}
+	result, err := invoke.DelegateAdd(context.Background(), "host-device", args.StdinData, nil)
+	if err != nil {
+		return err
+	}
+	return result.Print()
+}
+
+func del(args *skel.CmdArgs) error {
+	saved, err := os.ReadFile(savedFile(args))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	var before settings
+	if err := errors.Join(err, json.Unmarshal(saved, &before), os.Remove(savedFile(args))); err != nil || args.Netns == "" {
+		return err
+	}
+	if _, err := before.apply(); err != nil {
+		return err
+	}
+	if err := invoke.DelegateDel(context.Background(), "host-device", args.StdinData, nil); err != nil {
+		return err
+	}
+	if _, err := os.Stat("/sys/bus/pci/drivers/vfio-pci/" + before.DeviceID); err == nil {
+		return fmt.Errorf("failed to get netlink device with name %s: %q", args.IfName, "Link not found")
+	}
+	return nil
+}
+
+// apply returns the settings that undo it.
+func (s settings) apply() (before settings, _ error) {
+	pf, vf, err := findVF(s.DeviceID)
+	if err != nil {
+		return before, err
+	}
+	before.DeviceID = s.DeviceID
+	word := map[bool]string{true: "on", false: "off"}
+	var errs []error
+	if s.VLAN != nil {
+		before.VLAN = &vf.Vlan
+		errs = append(errs, netlink.LinkSetVfVlan(pf, vf.ID, *s.VLAN))
+	}
+	if s.Trust != "" {
+		before.Trust = word[vf.Trust == 1]
+		errs = append(errs, netlink.LinkSetVfTrust(pf, vf.ID, s.Trust == "on"))
+	}
+	if s.SpoofChk != "" {
+		before.SpoofChk = word[vf.Spoofchk]
+		errs = append(errs, netlink.LinkSetVfSpoofchk(pf, vf.ID, s.SpoofChk == "on"))
+	}
+	return before, errors.Join(errs...)
+}
+
+func findVF(address string) (netlink.Link, netlink.VfInfo, error) {
+	dir := "/sys/bus/pci/devices/" + address + "/physfn/"
+	names, err := os.ReadDir(dir + "net")
+	if err != nil {
+		return nil, netlink.VfInfo{}, err
+	}
+	pf, err := netlink.LinkByName(names[0].Name())
+	if err != nil {
+		return nil, netlink.VfInfo{}, err
+	}
+	for _, vf := range pf.Attrs().Vfs {
+		if target, _ := os.Readlink(fmt.Sprint(dir, "virtfn", vf.ID)); filepath.Base(target) == address {
+			return pf, vf, nil
+		}
+	}
+	return nil, netlink.VfInfo{}, fmt.Errorf("%s is not a VF", address)
+}
