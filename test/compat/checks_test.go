@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/weftnet/weft/internal/rule"
 )
 
 // checkSurface lists the names of doctor's checks. One that no code uses cannot be reported, and so counts as removed.
@@ -27,6 +29,14 @@ func checkSurface(t *testing.T) (items []string) {
 		if slices.Contains(used, m[1]) {
 			items = append(items, "check "+m[2])
 		}
+	}
+	return items
+}
+
+// ruleSurface lists the IDs of lint's rules.
+func ruleSurface() (items []string) {
+	for _, r := range rule.All() {
+		items = append(items, "rule "+string(r.ID))
 	}
 	return items
 }

@@ -3,8 +3,8 @@
 
 // Package compat_test checks that nothing a release exposed has been removed or renamed.
 //
-// The files in testdata list the public surface of each release, one item per line. Never edit
-// them. To record a new release, run: go test ./test/compat -record NAME
+// The files in testdata list the public names that each release added, one item per line. Never edit
+// them. To record a new release, run: go test ./test/compat -record VERSION
 package compat_test
 
 import (
@@ -20,28 +20,45 @@ import (
 	"github.com/weftnet/weft/test/binaries"
 )
 
-var record = flag.String("record", "", "record the current surface as testdata/`NAME`.txt")
+var record = flag.String("record", "", "record what no release has yet as testdata/`VERSION`.txt")
 
 func TestReleasedSurface(t *testing.T) {
 	bin := binaries.Weft(t)
 	t.Chdir("../..")
-	current := slices.Concat(sourceSurface(t), checkSurface(t), commandSurface(t, bin), configSurface(t), metricSurface(t))
-	if *record != "" {
-		slices.Sort(current)
-		f, err := os.OpenFile("test/compat/testdata/"+*record+".txt", os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
-		must(t, err)
-		_, err = f.WriteString(strings.Join(slices.Compact(slices.Clone(current)), "\n") + "\n")
-		must(t, errors.Join(err, f.Close()))
-	}
+	current := slices.Concat(sourceSurface(t), checkSurface(t), ruleSurface(), commandSurface(t, bin), configSurface(t), metricSurface(t))
 	releases, _ := filepath.Glob("test/compat/testdata/*.txt")
 	if len(releases) == 0 {
 		t.Fatal("no recorded release")
 	}
+	promised := map[string]bool{}
 	for _, release := range releases {
-		for _, item := range missing(strings.Split(strings.TrimSpace(read(t, release)), "\n"), current) {
+		items := strings.Split(strings.TrimSpace(read(t, release)), "\n")
+		for _, item := range missing(items, current) {
 			t.Errorf("removed or changed since %s: %s", filepath.Base(release), item)
 		}
+		for _, item := range items {
+			if promised[item] {
+				t.Errorf("%s repeats an item of another release: %s", filepath.Base(release), item)
+			}
+			promised[item] = true
+		}
 	}
+	if *record != "" {
+		writeAdditions(t, *record, slices.DeleteFunc(current, func(item string) bool { return promised[item] }))
+	}
+}
+
+// writeAdditions never replaces a file, and writes none for a release that adds nothing.
+func writeAdditions(t *testing.T, version string, items []string) {
+	t.Helper()
+	if len(items) == 0 {
+		return
+	}
+	slices.Sort(items)
+	f, err := os.OpenFile("test/compat/testdata/"+version+".txt", os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
+	must(t, err)
+	_, err = f.WriteString(strings.Join(slices.Compact(items), "\n") + "\n")
+	must(t, errors.Join(err, f.Close()))
 }
 
 // missing returns the released items that current lacks.
