@@ -28,7 +28,7 @@ func sections() []section {
 		{"Default routes", routeCases()},
 		{"DEL and records", deletions()},
 		{"Other verbs", verbs()},
-		{"Other inputs", further()},
+		{"Other inputs", oddInputs()},
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 
 	resourceapi "k8s.io/api/resource/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/dynamic-resource-allocation/resourceslice"
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
@@ -72,7 +73,7 @@ func (tn *testNode) published(shared bool, managers ...string) (map[string]resou
 		devices = append(devices, row.Dev)
 	}
 	pools := []v2alpha1.DevicePool{{Name: "sriov-pool", Shared: shared, Filter: &v2alpha1.DeviceFilter{DeviceManagers: managers}}}
-	built, problems := publish.Build(publish.Config{Driver: driver, Node: node, Pools: pools}, devices, tn.rows.Allocations())
+	built, problems := publish.Build(publish.Config{Driver: driver, Node: node, Pools: pools}, devices, tn.rows.Allocations(), resourceslice.DriverResources{})
 	all := map[string]resourceapi.Device{}
 	for _, d := range built.Pools["n1/sriov-pool"].Slices[0].Devices {
 		all[d.Name] = d

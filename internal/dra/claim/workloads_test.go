@@ -16,6 +16,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	resourceapi "k8s.io/api/resource/v1"
+	"k8s.io/dynamic-resource-allocation/resourceslice"
 	cdi "tags.cncf.io/container-device-interface/specs-go"
 
 	"github.com/weftnet/weft/api/v2alpha1"
@@ -73,7 +74,7 @@ func (tn *testNode) withheld(t *testing.T) string {
 		devices = append(devices, row.Dev)
 	}
 	pools := []v2alpha1.DevicePool{{Name: "sriov-pool", Filter: &v2alpha1.DeviceFilter{}}}
-	built, problems := publish.Build(publish.Config{Driver: driver, Node: node, Pools: pools}, devices, tn.rows.Allocations())
+	built, problems := publish.Build(publish.Config{Driver: driver, Node: node, Pools: pools}, devices, tn.rows.Allocations(), resourceslice.DriverResources{})
 	if n := len(built.Pools["n1/sriov-pool"].Slices[0].Devices); n != len(devices)-len(problems) {
 		t.Errorf("published %d of %d devices with problems %v", n, len(devices), problems)
 	}

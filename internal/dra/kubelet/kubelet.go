@@ -88,8 +88,6 @@ func New(cfg Config, log *slog.Logger) *Registration {
 	return &Registration{cfg: cfg, log: log.With("driver", cfg.Driver)}
 }
 
-func (r *Registration) String() string { return "registration of " + r.cfg.Driver }
-
 func (r *Registration) registryDir() string { return filepath.Join(r.cfg.Dir, "plugins_registry") }
 
 func (r *Registration) pluginDir() string {

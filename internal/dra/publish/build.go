@@ -77,13 +77,9 @@ func (p Problem) String() string {
 	return strings.Join(subject, ", ") + ": " + p.Reason
 }
 
-// Build returns the slices of all pools and the problems it found.
-func Build(c Config, devices []device.Device, allocations []device.Allocation) (resourceslice.DriverResources, []Problem) {
-	return build(c, devices, allocations, resourceslice.DriverResources{})
-}
-
-// build is Build, reusing unchanged attributes from an earlier result for the same driver.
-func build(
+// Build returns the slices of all pools and the problems it found. It reuses unchanged attributes from before, an
+// earlier result for the same driver, which may be empty.
+func Build(
 	c Config, devices []device.Device, allocations []device.Allocation, before resourceslice.DriverResources,
 ) (resourceslice.DriverResources, []Problem) {
 	out := resourceslice.DriverResources{Pools: make(map[string]resourceslice.Pool, len(c.Pools))}

@@ -73,7 +73,7 @@ func TestAttributes(t *testing.T) {
 		"pool": text("mine"), "deviceManager": text("mine"), "k8s.cni.cncf.io/resourceName": text("mine"), // reserved names
 	}
 	given := vf("0000-03-00-2", own)
-	got, problems := Build(Config{Driver: driver, Node: "n1", Pools: everything("sriov-pool")}, []device.Device{given}, nil)
+	got, problems := Build(Config{Driver: driver, Node: "n1", Pools: everything("sriov-pool")}, []device.Device{given}, nil, resourceslice.DriverResources{})
 	want := resourceslice.DriverResources{Pools: map[string]resourceslice.Pool{
 		"n1/sriov-pool": {Slices: []resourceslice.Slice{{Devices: []resourceapi.Device{{
 			Name: "0000-03-00-2",
@@ -100,7 +100,7 @@ func TestAttributes(t *testing.T) {
 func TestNoFalseResourceName(t *testing.T) {
 	d := vf("v", device.Attributes{AttributeResourceName: text("its own")})
 	name := strings.Repeat("p", 62)
-	got, _ := Build(Config{Driver: driver, Node: "n1", Pools: everything(name)}, []device.Device{d}, nil)
+	got, _ := Build(Config{Driver: driver, Node: "n1", Pools: everything(name)}, []device.Device{d}, nil, resourceslice.DriverResources{})
 	want := map[resourceapi.QualifiedName]resourceapi.DeviceAttribute{"pool": text(name), "deviceManager": text("sr-iov"), "rdma": {BoolValue: new(false)}}
 	if d := cmp.Diff(want, got.Pools["n1/"+name].Slices[0].Devices[0].Attributes); d != "" {
 		t.Errorf("attributes (-want +got):\n%s", d)
@@ -125,13 +125,13 @@ func TestBuild(t *testing.T) {
 		},
 		{name: "as many as fit", config: Config{Pools: everything("a")}, devices: dummies(128), want: map[string][]int{"n1/a": {128}}},
 		{name: "device added", config: Config{Pools: everything("a")}, devices: dummies(129), want: map[string][]int{"n1/a": {128, 1}}},
-		{name: "T-11", config: Config{Pools: everything("a")}, devices: dummies(300), want: map[string][]int{"n1/a": {128, 128, 44}}},
+		{name: "300 devices", config: Config{Pools: everything("a")}, devices: dummies(300), want: map[string][]int{"n1/a": {128, 128, 44}}},
 		{
 			name: "lists halve a slice", config: Config{Pools: everything("a")}, devices: append(dummies(128), list),
 			want: map[string][]int{"n1/a": {64, 64, 1}},
 		},
 		{
-			name: "T-12", config: Config{Pools: everything("Fast_Net", "fast-net")}, devices: dummies(1),
+			name: "an invalid pool name", config: Config{Pools: everything("Fast_Net", "fast-net")}, devices: dummies(1),
 			want: map[string][]int{"n1/fast-net": {0}},
 			problems: []string{
 				"pool_invalid: pool Fast_Net: invalid name: a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')",
@@ -209,7 +209,7 @@ func TestBuild(t *testing.T) {
 			if c.config.Node == "" {
 				c.config.Node = "n1"
 			}
-			got, problems := Build(c.config, c.devices, c.allocations)
+			got, problems := Build(c.config, c.devices, c.allocations, resourceslice.DriverResources{})
 			if d := cmp.Diff(c.want, sizes(got)); d != "" {
 				t.Errorf("slices (-want +got):\n%s", d)
 			}
@@ -273,7 +273,7 @@ func TestInvalidDevices(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			config := Config{Driver: driver, Node: "n1", Pools: everything("p")}
 			good := vf("good", device.Attributes{"pfName": text("ens1f0")})
-			got, problems := Build(config, []device.Device{vf(c.name, c.attrs), good}, nil)
+			got, problems := Build(config, []device.Device{vf(c.name, c.attrs), good}, nil, resourceslice.DriverResources{})
 			validate(t, config, got)
 			want, reason := 2, ""
 			if c.reason != "" {
@@ -304,14 +304,14 @@ func TestEqual(t *testing.T) {
 		if change != nil {
 			change(&c, &d)
 		}
-		r, problems := Build(c, []device.Device{d}, nil)
+		r, problems := Build(c, []device.Device{d}, nil, resourceslice.DriverResources{})
 		if len(problems) > 0 {
 			t.Fatalf("problems: %q", problemTexts(problems))
 		}
 		return r
 	}
-	first := build(nil)
-	if !equal(first, build(nil)) {
+	first := Build(nil)
+	if !equal(first, Build(nil)) {
 		t.Error("identical results compare unequal")
 	}
 	for name, change := range map[string]func(*Config, *devicetest.Device){
@@ -347,7 +347,7 @@ func TestEqual(t *testing.T) {
 			d.Attrs["vs"] = resourceapi.DeviceAttribute{VersionValues: []string{"1.0.1"}}
 		},
 	} {
-		if equal(first, build(change)) {
+		if equal(first, Build(change)) {
 			t.Errorf("a different %s compares equal", name)
 		}
 	}
@@ -371,12 +371,12 @@ func TestBuildFromBefore(t *testing.T) {
 		"the pool":           func(c *Config, _ *devicetest.Device) { c.Pools = everything("q") },
 		"the name":           func(_ *Config, d *devicetest.Device) { d.ID = "w" },
 	} {
-		before, _ := Build(config, []device.Device{vf("u", base()), vf("v", base())}, nil)
+		before, _ := Build(config, []device.Device{vf("u", base()), vf("v", base())}, nil, resourceslice.DriverResources{})
 		c, d := config, vf("v", base())
 		change(&c, &d)
 		devices := []device.Device{vf("u", base()), d}
-		got, gotProblems := build(c, devices, nil, before)
-		want, wantProblems := Build(c, devices, nil)
+		got, gotProblems := Build(c, devices, nil, before)
+		want, wantProblems := Build(c, devices, nil, resourceslice.DriverResources{})
 		if d := cmp.Diff(want, got); d != "" {
 			t.Errorf("%s (-fresh +incremental):\n%s", name, d)
 		}

@@ -115,7 +115,7 @@ func TestThroughTheController(t *testing.T) {
 		})
 	}
 	p.Set(Config{Driver: driver, Node: "n1", Pools: everything("fast")})
-	expect("T-11", map[string][]int{"n1/fast": {128, 128, 44}})
+	expect("300 devices", map[string][]int{"n1/fast": {128, 128, 44}})
 
 	before := writes(client)
 	report(dummies(300))
@@ -142,7 +142,7 @@ func TestTwoNodesShareNoDevice(t *testing.T) {
 	type id struct{ pool, device string }
 	seen := map[id]string{}
 	for _, node := range []string{"n1", "n2", "n1.example.com"} {
-		r, problems := Build(Config{Driver: driver, Node: node, Pools: everything("sriov-pool")}, many(8), nil)
+		r, problems := Build(Config{Driver: driver, Node: node, Pools: everything("sriov-pool")}, many(8), nil, resourceslice.DriverResources{})
 		if len(problems) > 0 {
 			t.Fatalf("problems: %q", problemTexts(problems))
 		}

@@ -128,7 +128,7 @@ func (p *Publisher) reconcile(ctx context.Context, c Config, l *lastPublished) b
 	if l.driver != c.Driver {
 		before = resourceslice.DriverResources{}
 	}
-	resources, problems := build(c, devices, allocations, before)
+	resources, problems := Build(c, devices, allocations, before)
 	p.logProblems(ctx, l.problems, problems)
 	l.problems = problems
 	out := Outcome{Devices: count(c.Node, resources), Problems: problems}

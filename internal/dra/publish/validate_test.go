@@ -201,7 +201,7 @@ func TestAnyDevices(t *testing.T) {
 				Driver: rapid.SampledFrom([]string{c.Driver, c.Driver, "former.example.com"}).Draw(t, "by"),
 			})
 		}
-		got, problems := Build(c, devices, rows)
+		got, problems := Build(c, devices, rows, resourceslice.DriverResources{})
 		validate(t, c, got)
 
 		type subject struct{ pool, device string }

@@ -246,8 +246,8 @@ func TestNoManagersWaitForRestoreOnly(t *testing.T) {
 	}
 }
 
-// seedStore holds the guide's example: one prepared VF.
-func seedStore(t *testing.T) *Store {
+// exampleStore holds the guide's example: one prepared VF.
+func exampleStore(t *testing.T) *Store {
 	t.Helper()
 	s := newStore(t)
 	dev := devicetest.Device{
@@ -271,7 +271,7 @@ func seedStore(t *testing.T) *Store {
 // Rows have Cilium's keys in Cilium's order.
 func TestDump(t *testing.T) {
 	var b bytes.Buffer
-	if err := seedStore(t).Dump(&b); err != nil {
+	if err := exampleStore(t).Dump(&b); err != nil {
 		t.Fatal(err)
 	}
 	const dev = `{"Addr":"0000:03:00.1","Driver":"mlx5_core","Vendor":"0x15b3","DeviceID":"0x101e","PFName":"ens1f0","VFID":1,"KernelIfaceName":"ens1f0v1"}`
@@ -311,16 +311,16 @@ func TestDumpThroughJQ(t *testing.T) {
 		}
 		t.Skip("jq is not installed")
 	}
-	program, err := os.ReadFile("testdata/seed.jq")
+	program, err := os.ReadFile("testdata/cilium-example.jq")
 	if err != nil {
 		t.Fatal(err)
 	}
-	want, err := os.ReadFile("testdata/seed.json")
+	want, err := os.ReadFile("testdata/cilium-example.json")
 	if err != nil {
 		t.Fatal(err)
 	}
 	var dump bytes.Buffer
-	if err := seedStore(t).Dump(&dump); err != nil {
+	if err := exampleStore(t).Dump(&dump); err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), jq, string(program))

@@ -71,7 +71,7 @@ func drivers(t *testing.T, server *kubetest.Server) (names []string) {
 	return names
 }
 
-func TestWriteStatus(t *testing.T) { // T-31
+func TestWriteStatus(t *testing.T) {
 	other := func(server *kubetest.Server) {
 		server.Apply(strings.Replace(claim, "status: {", "status: {devices: [{driver: theirs, pool: p, device: e}], ", 1))
 	}
@@ -169,7 +169,7 @@ kind: ResourceClaim
 metadata: {name: c3, uid: uid-c3}
 `
 
-func TestOfNode(t *testing.T) { // T-54
+func TestOfNode(t *testing.T) {
 	server := kubetest.New(t)
 	server.Apply(claim)
 	server.Apply(pods)

@@ -88,7 +88,7 @@ func TestValidate(t *testing.T) {
 		{name: "a cluster configuration", kind: cluster, now: `{metadata: {name: a}, spec: {spec: {}}}`},
 		{name: "without a spec", kind: cluster, now: `{metadata: {name: a}, spec: {}}`, errs: []string{"spec.spec: Required value"}},
 		{
-			name: "T-65: a selector that cannot be read", kind: cluster, now: `{metadata: {name: a}, spec: {spec: {}, nodeSelector: {matchExpressions: [{key: a, operator: Foo}]}}}`,
+			name: "a selector that cannot be read", kind: cluster, now: `{metadata: {name: a}, spec: {spec: {}, nodeSelector: {matchExpressions: [{key: a, operator: Foo}]}}}`,
 			errs: []string{`spec.nodeSelector.matchExpressions[0].operator: Invalid value: "Foo"`},
 		},
 

@@ -32,7 +32,7 @@ func TestDRAPendingCauses(t *testing.T) {
 	api := rest.NewWithTransport(server, transport)
 	// Other tests leave the README's class and claims in the cluster.
 	ownNames := strings.NewReplacer("sriov-pool", ns, "worker-node-1", "pending-1")
-	objects := strings.Split(ownNames.Replace(repoFile(t, "test/lab/api/testdata/seed.yaml")), "---\n")
+	objects := strings.Split(ownNames.Replace(repoFile(t, "test/lab/api/testdata/cilium-example.yaml")), "---\n")
 	config, class, template, pod := objects[0], objects[1], objects[2], objects[3]
 	apply := func(manifest string, edits ...string) {
 		t.Helper()

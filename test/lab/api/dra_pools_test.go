@@ -167,7 +167,7 @@ func TestDRASlicesAccepted(t *testing.T) {
 	} {
 		devices = append(devices, devicetest.Device{ID: name, Kind: device.Dummy, Attrs: attributes})
 	}
-	for _, pool := range []string{"trial", strings.Repeat("p", 64), "Fast_Net"} { // T-12
+	for _, pool := range []string{"trial", strings.Repeat("p", 64), "Fast_Net"} {
 		made, problems := publish.Build(publish.Config{
 			Driver: draDriver, Node: "worker-node-1", Pools: []v2alpha1.DevicePool{{Name: pool, Filter: &v2alpha1.DeviceFilter{}}},
 		}, devices, nil)

@@ -87,10 +87,10 @@ func TestDriverConfigRefused(t *testing.T) {
 		`{deviceManagerConfigs: {sriov: {ifaces: [{ifName: a, vfCount: 65536}]}}}`:   {"spec.deviceManagerConfigs.sriov.ifaces[0].vfCount", "less than or equal to 65535"},
 		`{deviceManagerConfigs: {sriov: {ifaces: [{ifName: a}, {ifName: a}]}}}`:      {"spec.deviceManagerConfigs.sriov.ifaces[1]", "Duplicate value"},
 		`{pools: [{filter: {}}]}`:                                                    {"spec.pools[0].name", "Required value"},
-		`{pools: [{name: ok}, {name: Fast_Net}]}`:                                    {"spec.pools[1].name", "name must be a lower-case DNS subdomain"}, // T-12
+		`{pools: [{name: ok}, {name: Fast_Net}]}`:                                    {"spec.pools[1].name", "name must be a lower-case DNS subdomain"},
 		`{pools: [{name: a/b}]}`:                                                     {"spec.pools[0].name", "name must be a lower-case DNS subdomain"},
 		`{pools: [{name: ` + strings.Repeat("a", 65) + `}]}`:                         {"spec.pools[0].name", "64"},
-		`{pools: [{name: a}, {name: b}, {name: a, filter: {}}]}`:                     {"spec.pools[2]", "Duplicate value", `"a"`}, // T-17
+		`{pools: [{name: a}, {name: b}, {name: a, filter: {}}]}`:                     {"spec.pools[2]", "Duplicate value", `"a"`},
 		`{pools: [{name: a, filter: {ifNames: [x, x]}}]}`:                            {"spec.pools[0].filter.ifNames[1]", "Duplicate value"},
 		`{pools: [{name: a, filter: {ifNames: [sixteen-letters1]}}]}`:                {"spec.pools[0].filter.ifNames[0]", "15"},
 		`{pools: [{name: a, filter: {ifNames: ["a b"]}}]}`:                           {"spec.pools[0].filter.ifNames", "ifNames " + link},
@@ -133,7 +133,7 @@ func TestDriverClusterConfig(t *testing.T) {
 	}
 	for spec, want := range map[string][]string{
 		`{nodeSelector: {}}`: {"spec.spec", "Required value"},
-		`{spec: {}, nodeSelector: {matchExpressions: [{key: a, operator: Foo}]}}`:                 {"spec.nodeSelector", "an operator must be In, NotIn, Exists or DoesNotExist"}, // T-65
+		`{spec: {}, nodeSelector: {matchExpressions: [{key: a, operator: Foo}]}}`:                 {"spec.nodeSelector", "an operator must be In, NotIn, Exists or DoesNotExist"},
 		`{spec: {}, nodeSelector: {matchExpressions: [{key: a, operator: In}]}}`:                  {"spec.nodeSelector", "In and NotIn must have values"},
 		`{spec: {}, nodeSelector: {matchExpressions: [{key: a, operator: Exists, values: [b]}]}}`: {"spec.nodeSelector", "Exists and DoesNotExist must have none"},
 		`{spec: {pools: [{name: Fast_Net}]}}`:                                                     {"spec.spec.pools[0].name", "name must be a lower-case DNS subdomain"},

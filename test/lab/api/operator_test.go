@@ -22,7 +22,7 @@ import (
 	"github.com/weftnet/weft/test/lab"
 )
 
-// TestOperatorPriority (T-60): the older config wins. The newer one reports the conflict and takes
+// TestOperatorPriority: the older config wins. The newer one reports the conflict and takes
 // over when the older one is deleted.
 func TestOperatorPriority(t *testing.T) {
 	w := newOperatorWorld(t)
@@ -74,7 +74,7 @@ func TestOperatorSameAge(t *testing.T) {
 	w.want("n1", "z z")
 }
 
-// TestOperatorFrozen (T-61): the nodes of a conflicting config stay unchanged until another config
+// TestOperatorFrozen: the nodes of a conflicting config stay unchanged until another config
 // takes them.
 func TestOperatorFrozen(t *testing.T) {
 	w := newOperatorWorld(t)
@@ -97,7 +97,7 @@ func TestOperatorFrozen(t *testing.T) {
 	w.want("n1", "second changed", "n2", "second changed")
 }
 
-// TestOperatorDrift (T-62): deleted and edited node configs are repaired.
+// TestOperatorDrift: deleted and edited node configs are repaired.
 func TestOperatorDrift(t *testing.T) {
 	w := newOperatorWorld(t)
 	for _, n := range []string{"n1", "n2", "n3"} {
@@ -145,7 +145,7 @@ func TestOperatorDrift(t *testing.T) {
 	w.quiet(o)
 }
 
-// TestOperatorByHand (T-63): a manually created config is saved and restored.
+// TestOperatorByHand: a manually created config is saved and restored.
 func TestOperatorByHand(t *testing.T) {
 	w := newOperatorWorld(t)
 	w.node("n1", map[string]string{"role": "x"})
@@ -173,7 +173,7 @@ func TestOperatorByHand(t *testing.T) {
 	}
 }
 
-// TestOperatorRestart (T-64): a restart causes no needless writes and finishes the work of a killed
+// TestOperatorRestart: a restart causes no needless writes and finishes the work of a killed
 // operator.
 func TestOperatorRestart(t *testing.T) {
 	w := newOperatorWorld(t)
@@ -236,7 +236,7 @@ func TestOperatorRestart(t *testing.T) {
 	w.quiet(o)
 }
 
-// TestOperatorWrong (T-65): an invalid config reports its error and changes no node.
+// TestOperatorWrong: an invalid config reports its error and changes no node.
 func TestOperatorWrong(t *testing.T) {
 	w := newOperatorWorld(t)
 	w.node("n1", map[string]string{"role": "x"})

@@ -37,13 +37,13 @@ func TestAppArmor(t *testing.T) {
 	lab.InstallCRDs(t)
 	components := []string{"network-driver", "upkeep", "vmi"}
 	base.overlaid(confineAgent, components...)
-	r := base.startMachine(seedNode)
+	r := base.startMachine(exampleNode)
 	first := r.node
 	defer func() { r.node = first }()
 	r.node = r.machine
 	config, _, _ := seed(t)
 	lab.Apply(t, config)
-	defer r.kubectl("delete", "ndnc", seedNode)
+	defer r.kubectl("delete", "ndnc", exampleNode)
 	r.nad("red", bridgeConfig)
 	r.vmAgentReady()
 
@@ -54,7 +54,7 @@ func TestAppArmor(t *testing.T) {
 	pod := r.launcher()
 	r.running("lost", pod.Name)
 	r.createOrphan(r.get("lost"))
-	lab.Apply(t, fmt.Sprintf(vmObject, r.ns, seedNode, pod.UID))
+	lab.Apply(t, fmt.Sprintf(vmObject, r.ns, exampleNode, pod.UID))
 	r.setNetworks(pod.Name, "red, red@extra0")
 	r.step("hot-plug when confined: %s", r.event(pod.Name, "cannot enter the host's namespaces").Message)
 	r.agentShows(func(vm vmShown) bool { return strings.Contains(vm.Fault, "permission denied") })

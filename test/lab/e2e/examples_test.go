@@ -66,7 +66,7 @@ func TestDeviceExamples(t *testing.T) {
 	r := newManualRig(t, "eth1")
 	r.pullTestpmd()
 	r.run(installChart + "networkDriver.enabled=true,ipam.enabled=true")
-	m := r.startMachine(seedNode)
+	m := r.startMachine(exampleNode)
 	m.on("echo 64 > /proc/sys/vm/nr_hugepages")
 	r.restartKubelet(m.machine) // it counts hugepages at startup
 	t.Cleanup(func() {
@@ -74,7 +74,7 @@ func TestDeviceExamples(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	r.run("kubectl label node " + seedNode + " sriov=true; kubectl apply -f examples/cluster/sriov-pool.yaml -f examples/cluster/sriov.yaml")
+	r.run("kubectl label node " + exampleNode + " sriov=true; kubectl apply -f examples/cluster/sriov-pool.yaml -f examples/cluster/sriov.yaml")
 	r.run("kubectl rollout status deployment/sriov")
 	addresses := strings.Fields(r.kubectl("get", "addressleases", "--output=jsonpath={..spec.address}"))
 	if len(addresses) != 2 {

@@ -25,12 +25,12 @@ import (
 func TestWorkloadClaims(t *testing.T) {
 	needs(t, vmNode)
 	r := newMachineRig(t, "ipam")
-	config, objects, _ := seed(t)
+	config, objects, _ := ciliumExample(t)
 	own := r.node
 	defer func() { r.node = own }()
 	r.node = r.machine
 	t.Cleanup(func() {
-		if _, err := r.cp.Kubectl(r.ctx(), "", "delete", "--ignore-not-found", "ndnc/"+seedNode, "deviceclass/"+sriovClass); err != nil {
+		if _, err := r.cp.Kubectl(r.ctx(), "", "delete", "--ignore-not-found", "ndnc/"+exampleNode, "deviceclass/"+sriovClass); err != nil {
 			t.Error(err)
 		}
 	})
@@ -144,7 +144,7 @@ func (r *machineRig) install(name string, files map[string]string) {
 
 // wholeNIC claims the PF itself, once it has no VFs and is down.
 func (r *machineRig) wholeNIC() {
-	r.kubectl("patch", "ndnc", seedNode, "--type=merge", "-p", `{"spec": {"pools": [{"name": "sriov-pool", "filter": {"deviceManagers": ["host-nic"]}}],
+	r.kubectl("patch", "ndnc", exampleNode, "--type=merge", "-p", `{"spec": {"pools": [{"name": "sriov-pool", "filter": {"deviceManagers": ["host-nic"]}}],
 "deviceManagerConfigs": {"sriov": null, "hostNIC": {"enabled": true, "ifNames": ["`+lab.PF+`"]}}}}`)
 	r.condition("Ready", "False", "has VFs")
 	r.on("echo 0 > /sys/class/net/" + lab.PF + "/device/sriov_numvfs")

@@ -376,9 +376,9 @@ func (r *machineRig) forced() {
 func (r *machineRig) drained() {
 	r.create("drained", "", claiming("sriov-claim", "fast"))
 	r.has("drained", "sriov0")
-	r.kubectl("drain", seedNode, "--ignore-daemonsets", "--force", "--delete-emptydir-data", "--timeout=180s")
+	r.kubectl("drain", exampleNode, "--ignore-daemonsets", "--force", "--delete-emptydir-data", "--timeout=180s")
 	r.gone("drained")
-	r.kubectl("uncordon", seedNode)
+	r.kubectl("uncordon", exampleNode)
 }
 
 // reconfigured renames and resizes a pool while a pod keeps its device.

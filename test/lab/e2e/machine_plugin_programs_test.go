@@ -70,6 +70,6 @@ func (r *pluginRig) offer(resource pluginResource, devices ...string) {
 	}
 	r.vm.on(fmt.Sprintf(`if pid=$(cat %s.pid); then kill $pid; while test -e /proc/$pid/exe; do sleep 1; done; fi
 		setsid /opt/sriov/sriovdp %s >>/share/log/%s/%s.log 2>&1 &
-		echo $! >%[1]s.pid`, files, args, seedNode, resource.ResourceName))
-	r.prints("kubectl describe node "+seedNode+" | sed -n /^Allocatable/,/^System/p | grep intel.com", fmt.Sprintf("%s: %d", name, len(devices)))
+		echo $! >%[1]s.pid`, files, args, exampleNode, resource.ResourceName))
+	r.prints("kubectl describe node "+exampleNode+" | sed -n /^Allocatable/,/^System/p | grep intel.com", fmt.Sprintf("%s: %d", name, len(devices)))
 }

@@ -28,8 +28,8 @@ func TestDevicePluginGuide(t *testing.T) {
 	r.pullTestpmd()
 	r.with("ipam")
 	r.nad("peer", `{"cniVersion":"1.0.0","type":"macvlan","master":"data","ipam":{"type":"static","addresses":[{"address":"10.58.0.1/24"}]}}`)
-	r.create("peer", "peer")                                                    // the first node's data link is on the network of the VM's NIC
-	r.vm = r.withMachine(r.cp.StartMachine(t.Context(), seedNode, "xfrm_user")) // bond-cni opens all kinds of netlink socket
+	r.create("peer", "peer")                                                       // the first node's data link is on the network of the VM's NIC
+	r.vm = r.withMachine(r.cp.StartMachine(t.Context(), exampleNode, "xfrm_user")) // bond-cni opens all kinds of netlink socket
 	own := r.node
 	defer func() { r.node = own }()
 	r.node = r.vm.machine
@@ -132,7 +132,7 @@ func (r *pluginRig) testpmdOnNIC() {
 	r.vm.on(driverctl + strings.Replace(manual.Code(r.t, "guides/dra.md", "driverctl"), "0000:00:06.0", nic, 1))
 	r.restartKubelet(r.node)
 	// A starting kubelet deletes the sockets of device plugins. It reports the hugepages after that.
-	r.prints("kubectl describe node "+seedNode+" | grep hugepages", "hugepages-2Mi: 128Mi")
+	r.prints("kubectl describe node "+exampleNode+" | grep hugepages", "hugepages-2Mi: 128Mi")
 	var resource pluginResource
 	if err := json.Unmarshal([]byte(manual.Code(r.t, "guides/dra.md", `"drivers"`)), &resource); err != nil {
 		r.t.Fatal(err)

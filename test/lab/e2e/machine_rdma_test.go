@@ -30,7 +30,7 @@ func TestSharedRDMA(t *testing.T) {
 		}
 	})
 	base.withDriver("ipam")
-	r := base.withMachine(base.cp.StartMachine(t.Context(), seedNode, "crc32_generic", "rdma_rxe", "rdma_ucm"))
+	r := base.withMachine(base.cp.StartMachine(t.Context(), exampleNode, "crc32_generic", "rdma_rxe", "rdma_ucm"))
 	own := r.node
 	defer func() { r.node = own }()
 	r.node = r.machine
@@ -44,11 +44,11 @@ func TestSharedRDMA(t *testing.T) {
 	config, objects, _ := strings.Cut(string(text), "\n---\n")
 	_, spec, _ := strings.Cut(config, "\n  spec:\n")
 	t.Cleanup(func() {
-		if _, err := r.cp.Kubectl(r.ctx(), "", "delete", "--ignore-not-found", "ndnc/"+seedNode, "deviceclass/rdma.networkdriver.cilium.io"); err != nil {
+		if _, err := r.cp.Kubectl(r.ctx(), "", "delete", "--ignore-not-found", "ndnc/"+exampleNode, "deviceclass/rdma.networkdriver.cilium.io"); err != nil {
 			t.Error(err)
 		}
 	})
-	lab.Apply(t, "apiVersion: cilium.io/v2alpha1\nkind: CiliumNetworkDriverNodeConfig\nmetadata: {name: "+seedNode+"}\nspec:\n"+spec)
+	lab.Apply(t, "apiVersion: cilium.io/v2alpha1\nkind: CiliumNetworkDriverNodeConfig\nmetadata: {name: "+exampleNode+"}\nspec:\n"+spec)
 	r.offers(1, "rdma-rxe0")
 	_, r.links = r.vfs()
 	lab.Apply(t, objects, "--namespace="+r.ns)

@@ -23,8 +23,8 @@ import (
 	"github.com/weftnet/weft/test/lab/image"
 )
 
-// seedNode is the node name used by the network driver's example manifests.
-const seedNode = "worker-node-1"
+// exampleNode is the node name used by the network driver's example manifests.
+const exampleNode = "worker-node-1"
 
 // machineRig is a rig with an additional VM node that has an SR-IOV NIC.
 type machineRig struct {
@@ -38,7 +38,7 @@ func newMachineRig(t *testing.T, components ...string) *machineRig {
 	t.Helper()
 	r := newRig(t)
 	r.withDriver(components...)
-	return r.startMachine(seedNode)
+	return r.startMachine(exampleNode)
 }
 
 // startMachine adds a VM node until the test ends.
@@ -116,7 +116,7 @@ func (r *machineRig) tables() (t struct {
 	Allocations []map[string]any
 }, err error,
 ) {
-	program, err := os.ReadFile("../../../internal/dra/state/testdata/seed.jq")
+	program, err := os.ReadFile("../../../internal/dra/state/testdata/cilium-example.jq")
 	if err != nil {
 		return t, err
 	}
@@ -190,11 +190,11 @@ func (r *machineRig) keepMachineLogs() {
 	}
 }
 
-// seed returns the example manifests, with an inconsistent template name corrected and busybox as the
+// ciliumExample returns Cilium's example manifests, with an inconsistent template name corrected and busybox as the
 // image.
-func seed(t *testing.T) (config, objects, pod string) {
+func ciliumExample(t *testing.T) (config, objects, pod string) {
 	t.Helper()
-	content, err := os.ReadFile("../api/testdata/seed.yaml")
+	content, err := os.ReadFile("../api/testdata/cilium-example.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -203,11 +203,11 @@ func seed(t *testing.T) (config, objects, pod string) {
 	return parts[0], parts[1] + "---\n" + parts[2], parts[3]
 }
 
-// claiming adds a claim for each template and lets the scheduler place the pod on seedNode.
+// claiming adds a claim for each template and lets the scheduler place the pod on exampleNode.
 func claiming(templates ...string) func(*corev1.Pod) {
 	return func(pod *corev1.Pod) {
 		pod.Spec.NodeName = ""
-		pod.Spec.NodeSelector = map[string]string{corev1.LabelHostname: seedNode}
+		pod.Spec.NodeSelector = map[string]string{corev1.LabelHostname: exampleNode}
 		withNetAdmin(pod)
 		for i, template := range templates {
 			name := fmt.Sprintf("claim%d", i)
@@ -257,11 +257,11 @@ func withDummies(config string) string {
 func TestMachine(t *testing.T) {
 	needs(t, vmNode)
 	r := newMachineRig(t)
-	config, objects, pod := seed(t)
+	config, objects, pod := ciliumExample(t)
 	own := r.node
 	defer func() { r.node = own }()
 	r.node = r.machine // point the rig's helpers at the VM
-	for _, kind := range []string{"ndnc/" + seedNode, "deviceclass/" + sriovClass, "deviceclass/" + dummyClass} {
+	for _, kind := range []string{"ndnc/" + exampleNode, "deviceclass/" + sriovClass, "deviceclass/" + dummyClass} {
 		t.Cleanup(func() {
 			if _, err := r.cp.Kubectl(r.ctx(), "", "delete", "--ignore-not-found", kind); err != nil {
 				t.Error(err)
@@ -344,9 +344,9 @@ func (r *machineRig) walkThrough(pod string) {
 		args string
 		want string
 	}{
-		{"get ciliumnetworkdrivernodeconfigs", seedNode},
+		{"get ciliumnetworkdrivernodeconfigs", exampleNode},
 		{"get ciliumnetworkdrivernodeconfig worker-node-1 -o yaml", "vfCount: 4"},
-		{"get resourceslice", seedNode + "/sriov-pool"},
+		{"get resourceslice", exampleNode + "/sriov-pool"},
 		{"get resourceclaims -A", claim.Name},
 		{"get resourceclaim " + claim.Name + " -n " + r.ns + " -o yaml", "interfaceName: sriov0"},
 		{"get resourceclaimtemplates -A", "sriov-claim"},

@@ -24,13 +24,13 @@ func TestTwoMachines(t *testing.T) {
 	needs(t, vmNode)
 	first := newMachineRig(t)
 	machines := []*machineRig{first, first.startMachine("worker-node-2")}
-	config, objects, _ := seed(t)
+	config, objects, _ := ciliumExample(t)
 	devices := []string{"0000-00-14-0", "0000-00-14-2", "0000-00-14-4", "0000-00-14-6"}
 	r := first.rig
 	own := r.node
 	defer func() { r.node = own }()
 	for _, m := range machines {
-		lab.Apply(t, strings.ReplaceAll(config, seedNode, m.machine.Name))
+		lab.Apply(t, strings.ReplaceAll(config, exampleNode, m.machine.Name))
 		t.Cleanup(func() {
 			if _, err := r.cp.Kubectl(r.ctx(), "", "delete", "--ignore-not-found", "ndnc/"+m.machine.Name, "deviceclass/"+sriovClass); err != nil {
 				t.Error(err)

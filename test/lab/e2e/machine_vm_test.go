@@ -40,13 +40,13 @@ func TestClaimedVFForVM(t *testing.T) {
 	defer func() { r.node = own }()
 	r.node = r.machine
 	t.Cleanup(func() {
-		if _, err := r.cp.Kubectl(r.ctx(), "", "delete", "--ignore-not-found", "ndnc/"+seedNode, "deviceclass/vfs.networkdriver.cilium.io"); err != nil {
+		if _, err := r.cp.Kubectl(r.ctx(), "", "delete", "--ignore-not-found", "ndnc/"+exampleNode, "deviceclass/vfs.networkdriver.cilium.io"); err != nil {
 			t.Error(err)
 		}
 	})
 	// The operator would make this copy of the pool's configuration.
 	lab.Apply(t, fmt.Sprintf("apiVersion: cilium.io/v2alpha1\nkind: CiliumNetworkDriverNodeConfig\nmetadata: {name: %s}\nspec: %s\n---\n%s\n---\n%s",
-		seedNode, objects.Spec.Spec, class, claim), "--namespace="+r.ns)
+		exampleNode, objects.Spec.Spec, class, claim), "--namespace="+r.ns)
 	r.offers(1, "0000-00-14-0", "0000-00-14-2", "0000-00-14-4", "0000-00-14-6")
 	_, r.links = r.vfs()
 

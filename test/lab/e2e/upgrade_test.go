@@ -29,7 +29,7 @@ apiVersion: cilium.io/v2alpha1
 kind: CiliumNetworkDriverClusterConfig
 metadata: {name: upgrade}
 spec:
-  nodeSelector: {matchLabels: {kubernetes.io/hostname: ` + seedNode + `}}
+  nodeSelector: {matchLabels: {kubernetes.io/hostname: ` + exampleNode + `}}
   spec:
     deviceManagerConfigs: {dummy: {enabled: true, count: 3}}
     pools: [{name: fast-net, filter: {deviceManagers: [dummy]}}]
@@ -84,11 +84,11 @@ func upgradeWithNetworks(base *rig, old build.Release) {
 func upgradeWithClaims(base *rig, old build.Release) {
 	t := base.t
 	base.installRelease(old, "--set=networkDriver.enabled=true")
-	vm, own := base.startMachine(seedNode), base.node
+	vm, own := base.startMachine(exampleNode), base.node
 	defer func() { base.node = own }()
 	base.node = vm.machine
 	t.Cleanup(func() {
-		if _, err := base.cp.Kubectl(base.ctx(), "", "delete", "--ignore-not-found", "ndcc/upgrade", "ndnc/"+seedNode, "deviceclass/"+dummyClass); err != nil {
+		if _, err := base.cp.Kubectl(base.ctx(), "", "delete", "--ignore-not-found", "ndcc/upgrade", "ndnc/"+exampleNode, "deviceclass/"+dummyClass); err != nil {
 			t.Error(err)
 		}
 	})
@@ -102,7 +102,7 @@ func upgradeWithClaims(base *rig, old build.Release) {
 			vm.waitForNone("resourceclaims")
 			vm.waitReleased()
 			if left := vm.on("ls /sys/class/net /var/lib/weft/quarantine 2>/dev/null | grep -e ^veth -e jsonl || true"); left != "" {
-				t.Errorf("left on %s: %s", seedNode, left)
+				t.Errorf("left on %s: %s", exampleNode, left)
 			}
 			vm.offers(1, "dummy0", "dummy1", "dummy2")
 		},
@@ -119,7 +119,7 @@ func (r *rig) installRelease(old build.Release, values ...string) {
 	r.t.Cleanup(func() {
 		_, errHelm := r.cp.Helm(r.ctx(), "uninstall", "weft", "--namespace="+agentNamespace, "--ignore-not-found", "--wait")
 		// The pods of a removed node would otherwise stay for a minute.
-		_, errPods := r.cp.Kubectl(r.ctx(), "", "delete", "pods", "--all-namespaces", "--field-selector=spec.nodeName="+seedNode, "--force")
+		_, errPods := r.cp.Kubectl(r.ctx(), "", "delete", "pods", "--all-namespaces", "--field-selector=spec.nodeName="+exampleNode, "--force")
 		if err := errors.Join(errHelm, errPods); err != nil {
 			r.t.Error(err)
 		}

@@ -65,7 +65,7 @@ func TestTable(t *testing.T) {
 			configs: map[string]string{"a": "governed [n1 n2]"},
 		},
 		{
-			name: "T-60: the older goes first",
+			name: "the older goes first",
 			world: world{nodes: two, configs: map[string]assign.Config{
 				"z": {Name: "z", Created: at(0)},
 				"b": {Name: "b", Created: at(1), Selector: role("x")},
@@ -74,7 +74,7 @@ func TestTable(t *testing.T) {
 			configs: map[string]string{"z": "governed [n1 n2]", "b": "conflicting [] z has priority and selects the same nodes: n1"},
 		},
 		{
-			name: "T-60: of one age, the name does",
+			name: "of one age, the name does",
 			world: world{nodes: two, configs: map[string]assign.Config{
 				"b": {Name: "b", Selector: role("x")}, "a": {Name: "a"},
 			}},
@@ -100,7 +100,7 @@ func TestTable(t *testing.T) {
 			configs: map[string]string{"b": "conflicting [] a has priority and selects the same nodes: n1"},
 		},
 		{
-			name: "T-65: a selector that cannot be read keeps its nodes, also from others",
+			name: "a selector that cannot be read keeps its nodes, also from others",
 			world: world{nodes: two, owners: map[string]string{"n1": "a"}, configs: map[string]assign.Config{
 				"a": {Name: "a", Created: at(0), Selector: bad},
 				"b": {Name: "b", Created: at(1), Selector: role("x")},

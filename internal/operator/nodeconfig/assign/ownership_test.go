@@ -40,8 +40,8 @@ func TestPlan(t *testing.T) {
 		adopts      bool
 	}{
 		{name: "made", decision: governed, do: assign.Apply, pool: "new", annotations: by("a")},
-		{name: "T-64: right already", decision: governed, existing: config("new", ours, by("a")), do: assign.Nothing},
-		{name: "T-62: edited by hand", decision: governed, existing: config("edited", ours, by("a")), do: assign.Apply, pool: "new", annotations: by("a")},
+		{name: "right already", decision: governed, existing: config("new", ours, by("a")), do: assign.Nothing},
+		{name: "edited by hand", decision: governed, existing: config("edited", ours, by("a")), do: assign.Apply, pool: "new", annotations: by("a")},
 		{name: "taken from another", decision: governed, existing: config("new", ours, by("b")), do: assign.Apply, pool: "new", annotations: by("a")},
 		{
 			name: "adopted", decision: governed, existing: config("hand", nil, nil), do: assign.Apply, pool: "new", annotations: by("a"), adopts: true,
@@ -53,11 +53,11 @@ func TestPlan(t *testing.T) {
 		{name: "only the adopted annotation remains", decision: governed, existing: config("new", nil, map[string]string{assign.Adopted: adopted[assign.Adopted]}), do: assign.Apply, pool: "new", annotations: adopted},
 		{name: "put back without the label", decision: unselected, existing: config("new", nil, adopted), do: assign.Restore, pool: "hand", annotations: map[string]string{}},
 		{name: "frozen", decision: assign.Decision{Node: "n1", State: assign.Frozen, Config: "a"}, existing: config("old", ours, by("a")), do: assign.Nothing},
-		{name: "T-62: no longer selected", decision: unselected, existing: config("new", ours, by("a")), do: assign.Delete},
+		{name: "no longer selected", decision: unselected, existing: config("new", ours, by("a")), do: assign.Delete},
 		{name: "no longer selected, and another tool owns the label", decision: unselected, existing: config("new", map[string]string{assign.ManagedBy: "Helm"}, by("a")), do: assign.Delete},
 		{name: "the label alone", decision: unselected, existing: config("hand", ours, nil), do: assign.Nothing},
 		{name: "put back", decision: unselected, existing: config("new", ours, adopted), do: assign.Restore, pool: "hand", annotations: map[string]string{}},
-		{name: "T-63: by hand", decision: unselected, existing: config("hand", nil, nil), do: assign.Nothing},
+		{name: "by hand", decision: unselected, existing: config("hand", nil, nil), do: assign.Nothing},
 		{name: "none", decision: unselected, do: assign.Nothing},
 	} {
 		t.Run(c.name, func(t *testing.T) {

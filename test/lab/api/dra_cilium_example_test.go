@@ -23,10 +23,10 @@ import (
 	"github.com/weftnet/weft/test/manual"
 )
 
-// seedObjects returns Cilium's example manifests, with the pod's template name corrected.
-func seedObjects(t *testing.T) (nodeConfig, rest string) {
+// ciliumExample returns Cilium's example manifests, with the pod's template name corrected.
+func ciliumExample(t *testing.T) (nodeConfig, rest string) {
 	t.Helper()
-	content, err := os.ReadFile("testdata/seed.yaml")
+	content, err := os.ReadFile("testdata/cilium-example.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +38,7 @@ func seedObjects(t *testing.T) (nodeConfig, rest string) {
 // The guide shows exactly the manifests that are tested here.
 func TestDRAPage(t *testing.T) {
 	blocks := manual.Page(t, "guides/dra.md").Blocks
-	config, rest := seedObjects(t)
+	config, rest := ciliumExample(t)
 	for _, object := range append([]string{config}, strings.Split(rest, "---\n")...) {
 		if !slices.ContainsFunc(blocks, func(b manual.Block) bool { return strings.Contains(b.Text, strings.TrimSpace(object)) }) {
 			t.Errorf("the page does not show\n%s", object)
@@ -47,14 +47,14 @@ func TestDRAPage(t *testing.T) {
 }
 
 // The guide's walk-through: publish, schedule, prepare, inspect and release.
-func TestDRASeed(t *testing.T) {
+func TestDRACiliumExample(t *testing.T) {
 	kube := draCluster(t)
 	n := startNode(t, kube, "worker-node-1")
-	config, objects := seedObjects(t)
+	config, objects := ciliumExample(t)
 	lab.Apply(t, config)
 	n.configured()
 	n.offers("0000-03-10-0", "0000-03-10-2", "0000-03-10-4", "0000-03-10-6")
-	seedAttributes(t, n)
+	wantExampleAttributes(t, n)
 	before := n.host.Snapshot()
 
 	ns := lab.Namespace(t)
@@ -70,11 +70,11 @@ func TestDRASeed(t *testing.T) {
 	}
 	device := claim.Status.Allocation.Devices.Results[0].Device
 	prepared := claimOf(t, kube, ns, claim.Name)
-	wantSeedStatus(t, n, prepared, device)
+	wantExampleStatus(t, n, prepared, device)
 	if got := n.host.Snapshot()["vf "+pciOf(device)]; !strings.Contains(got, "vlan=1001 ") {
 		t.Errorf("the VF is %s", got)
 	}
-	wantSeedTables(t, n, prepared, device)
+	wantExampleTables(t, n, prepared, device)
 	if err := n.prepare(claim); err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +82,7 @@ func TestDRASeed(t *testing.T) {
 		t.Errorf("a repeated Prepare wrote (-before +after):\n%s", cmp.Diff(prepared, again))
 	}
 	for range 2 {
-		n.unprepare(claim) // T-34
+		n.unprepare(claim)
 	}
 	if d := cmp.Diff(before, n.host.Snapshot()); d != "" {
 		t.Errorf("the host (-before +after):\n%s", d)
@@ -94,8 +94,8 @@ func pciOf(device string) string {
 	return parts[0] + ":" + parts[1] + ":" + parts[2] + "." + parts[3]
 }
 
-// seedAttributes checks the slice and one of its devices.
-func seedAttributes(t *testing.T, n *draNode) {
+// wantExampleAttributes checks the slice and one of its devices.
+func wantExampleAttributes(t *testing.T, n *draNode) {
 	t.Helper()
 	all := n.slices()
 	if len(all) != 1 {
@@ -125,8 +125,8 @@ func seedAttributes(t *testing.T, n *draNode) {
 	}
 }
 
-// wantSeedStatus checks the driver's entry in the claim's status.devices.
-func wantSeedStatus(t *testing.T, n *draNode, claim *resourceapi.ResourceClaim, device string) {
+// wantExampleStatus checks the driver's entry in the claim's status.devices.
+func wantExampleStatus(t *testing.T, n *draNode, claim *resourceapi.ResourceClaim, device string) {
 	t.Helper()
 	index := map[string]string{"0": "0", "2": "1", "4": "2", "6": "3"}[device[len(device)-1:]]
 	var mac string
@@ -155,10 +155,10 @@ func wantSeedStatus(t *testing.T, n *draNode, claim *resourceapi.ResourceClaim, 
 	}
 }
 
-// wantSeedTables checks the table dump with Cilium's documented jq command.
-func wantSeedTables(t *testing.T, n *draNode, claim *resourceapi.ResourceClaim, device string) {
+// wantExampleTables checks the table dump with Cilium's documented jq command.
+func wantExampleTables(t *testing.T, n *draNode, claim *resourceapi.ResourceClaim, device string) {
 	t.Helper()
-	program, err := os.ReadFile("../../../internal/dra/state/testdata/seed.jq")
+	program, err := os.ReadFile("../../../internal/dra/state/testdata/cilium-example.jq")
 	if err != nil {
 		t.Fatal(err)
 	}
