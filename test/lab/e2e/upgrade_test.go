@@ -22,7 +22,7 @@ import (
 )
 
 // previousRelease is the commit of the newest release. TestUpgrade and TestChaos start from it.
-const previousRelease = "0031707d36ae9005b16c5f7600c12187dc194166"
+const previousRelease = "3c41459f42b63cd2c3f2748bd8741c6ae5eeadf2"
 
 const upgradePools = `
 apiVersion: cilium.io/v2alpha1
