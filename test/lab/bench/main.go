@@ -27,13 +27,13 @@ import (
 
 // options is the command line. parseFlags describes the fields.
 type options struct {
-	parts                         []string
-	runs, warmup, bursts, width   int
-	pods, nads, addresses, leases int
-	allocators                    int
-	window, timeout, idle         time.Duration
-	state, docs                   string
-	check                         bool
+	parts                                 []string
+	runs, warmup, bursts, width           int
+	pods, rounds, nads, addresses, leases int
+	allocators                            int
+	window, timeout, idle                 time.Duration
+	state, docs                           string
+	check                                 bool
 }
 
 // part is a group of measurements that succeeds or fails independently of the others.
@@ -82,6 +82,7 @@ func parseFlags(args []string) (o options, err error) {
 	f.IntVar(&o.bursts, "bursts", 7, "measured `runs` with many pods at once")
 	f.IntVar(&o.width, "width", 50, "`number` of concurrent ADDs or DELs")
 	f.IntVar(&o.pods, "pods", 100, "`number` of pods to start with a kubelet")
+	f.IntVar(&o.rounds, "rounds", 5, "`runs` per contender with those pods")
 	f.IntVar(&o.nads, "nads", 10000, "`number` of NADs in the large cluster")
 	f.IntVar(&o.addresses, "addresses", 300, "maximum `number` of ADDs for an allocation rate")
 	f.DurationVar(&o.window, "window", 15*time.Second, "maximum `time` for an allocation rate")
@@ -104,7 +105,7 @@ func parseFlags(args []string) (o options, err error) {
 			o.parts = append(o.parts, name)
 		}
 	}
-	if min(o.runs, o.bursts, o.width, o.pods, o.nads, o.addresses, o.leases, o.allocators) < 1 || min(o.window, o.timeout, o.idle) <= 0 || o.warmup < 0 {
+	if min(o.runs, o.bursts, o.width, o.pods, o.rounds, o.nads, o.addresses, o.leases, o.allocators) < 1 || min(o.window, o.timeout, o.idle) <= 0 || o.warmup < 0 {
 		return o, errors.New("sizes and times must be positive, and -warmup must not be negative")
 	}
 	return o, nil
