@@ -90,11 +90,13 @@ func (l *AddressList) addPod(pod *corev1.Pod) {
 }
 
 func (l *AddressList) addUnconfirmed(pod *corev1.Pod, entries []netstatus.Entry) {
-	for _, a := range netstatus.AddressesOf(entries) {
-		l.Unconfirmed = append(l.Unconfirmed, Address{
-			IP: a.IP.String(), Network: a.Network, Kind: "pod", Namespace: pod.Namespace, Name: pod.Name, Node: pod.Spec.NodeName,
-		})
+	var found AddressList
+	for _, e := range entries {
+		if facts.IsNAD(e.Name) {
+			found.add(Address{Network: e.Name, Kind: "pod", Node: pod.Spec.NodeName}, &pod.ObjectMeta, e.MAC, e.IPs)
+		}
 	}
+	l.Unconfirmed = append(l.Unconfirmed, found.Addresses...)
 }
 
 // addressedClaim is the part of a ResourceClaim that describes its interfaces.
