@@ -480,8 +480,12 @@ func TestObserve(t *testing.T) {
 }
 
 func TestAnAddressInKubeVirtsStatusCausesAPoll(t *testing.T) {
+	t.Setenv(trunkVariable, "1")
 	g := newRig(t, 1)
-	r, stop := g.start(t, Report, func(r *Reporter) { r.cfg.Times.Slow = time.Hour })
+	r, stop := g.start(t, Report, func(r *Reporter) {
+		r.cfg.Times.Fast = time.Hour
+		r.cfg.Times.Slow = time.Hour
+	})
 	defer stop()
 	g.readSince(t, r, time.Time{})
 	before := time.Now()

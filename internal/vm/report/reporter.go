@@ -270,7 +270,7 @@ func (r *Reporter) track(ctx context.Context, key string, vmi *v1.VirtualMachine
 // can see a late address minutes before the watcher would.
 func (w *trackedVM) followStatus(vmi *v1.VirtualMachineInstance) {
 	addressed := addressedNICs(vmi)
-	if addressed > w.addressed {
+	if addressed > w.addressed && w.snapshot.Domain != nil && w.snapshot.NICsWithoutAddress() > 0 {
 		w.watcher.Poke()
 	}
 	w.addressed = addressed
