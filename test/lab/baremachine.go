@@ -26,7 +26,7 @@ type BareMachine struct {
 	nodes int
 }
 
-// StartBareMachine boots a VM with Weft's agent, the plugins bridge, macvlan and host-local, further kernel
+// StartBareMachine boots a VM with Weft's agent, the plugins bridge, macvlan, host-local and tuning, further kernel
 // modules, and further programs of the host. It stops with the control plane.
 func (cp *ControlPlane) StartBareMachine(ctx context.Context, modules []string, programs ...string) (*BareMachine, error) {
 	if cp.options.Controllers || os.Geteuid() != 0 {
@@ -60,7 +60,7 @@ func (m *BareMachine) makeDisk(ctx context.Context, programs []string) error {
 		return err
 	}
 	files["/bin/busybox"] = vm.Busybox
-	for _, name := range []string{"bridge", "macvlan", "host-local"} {
+	for _, name := range []string{"bridge", "macvlan", "host-local", "tuning"} {
 		files[path.Join(nodeLab, "plugins", name)] = plugins.Path(name)
 	}
 	for _, program := range append(programs, agent, plugin) {

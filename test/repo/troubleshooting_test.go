@@ -4,6 +4,7 @@
 package repo
 
 import (
+	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -149,7 +150,7 @@ func TestContainsMessage(t *testing.T) {
 func TestNoMessageAddsAnUplinkWithIP(t *testing.T) {
 	command := regexp.MustCompile(`ip link set .*master`)
 	for _, text := range stringConstants(t) {
-		if command.MatchString(text) && text != cause.RemedyRejoin {
+		if command.MatchString(text) && text != fmt.Sprintf(cause.RemedyRejoin, "…", "…") {
 			t.Errorf("a message advises %q", text)
 		}
 	}

@@ -189,6 +189,6 @@ func TestVirtualMachinePool(t *testing.T) {
   networks: [{name: a, multus: {networkName: lan}}], domain: {devices: {interfaces: [{name: a, bridge: {}}]}}}}}}}}`
 	lan := nadDoc("lan", `"type":"bridge"`)
 	wantOnly(t, lan+pool, "", "")
-	wantOnly(t, lan+replaced(pool, "bridge: {}", `bridge: {}, macAddress: "02:00:00:00:00:01"`), rule.FixedAddressReplicas, "VirtualMachinePool")
+	wantOnly(t, lan+replaced(pool, "bridge: {}", `bridge: {}, macAddress: "02:00:00:00:00:01"`), rule.FixedAddressReplicas, "every replica")
 	wantOnly(t, pool, rule.UncheckedInput, "is not in the input")
 }

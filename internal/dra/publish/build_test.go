@@ -310,8 +310,8 @@ func TestEqual(t *testing.T) {
 		}
 		return r
 	}
-	first := Build(nil)
-	if !equal(first, Build(nil)) {
+	first := build(nil)
+	if !equal(first, build(nil)) {
 		t.Error("identical results compare unequal")
 	}
 	for name, change := range map[string]func(*Config, *devicetest.Device){
@@ -347,7 +347,7 @@ func TestEqual(t *testing.T) {
 			d.Attrs["vs"] = resourceapi.DeviceAttribute{VersionValues: []string{"1.0.1"}}
 		},
 	} {
-		if equal(first, Build(change)) {
+		if equal(first, build(change)) {
 			t.Errorf("a different %s compares equal", name)
 		}
 	}

@@ -41,7 +41,7 @@ func TestAppArmor(t *testing.T) {
 	first := r.node
 	defer func() { r.node = first }()
 	r.node = r.machine
-	config, _, _ := seed(t)
+	config, _, _ := ciliumExample(t)
 	lab.Apply(t, config)
 	defer r.kubectl("delete", "ndnc", exampleNode)
 	r.nad("red", bridgeConfig)
