@@ -121,6 +121,15 @@ func (n *Node) RestartCilium(ctx context.Context) error {
 	return n.startCilium(ctx)
 }
 
+// withPriority runs its arguments with most of the VM's CPU time. Beside a kubelet, Cilium's compiler would
+// otherwise exceed the five minutes that the agent allows it.
+const withPriority = `group=/sys/fs/cgroup/cilium
+echo +cpu >/sys/fs/cgroup/cgroup.subtree_control
+mkdir -p $group
+echo 2000 >$group/cpu.weight
+echo $$ >$group/cgroup.procs
+exec "$0" "$@"`
+
 // startCilium starts the agent and waits until it has compiled the programs of the host and the pods.
 func (n *Node) startCilium(ctx context.Context) error {
 	config, err := n.cp.shareCiliumConfig(ctx)
@@ -128,7 +137,7 @@ func (n *Node) startCilium(ctx context.Context) error {
 		return err
 	}
 	// The other flags make up for the pod's mounts and the emulated CPU.
-	err = n.start(Cilium, path.Join(nodeBin, Cilium), "--config-dir="+config,
+	err = n.start(Cilium, "/bin/sh", "-ec", withPriority, path.Join(nodeBin, Cilium), "--config-dir="+config,
 		"--k8s-kubeconfig-path="+path.Join(share, "pki", "inside.kubeconfig"), "--procfs=/proc", "--enable-gops=false",
 		"--write-cni-conf-when-ready=/etc/cni/net.d/05-cilium.conflist", "--hive-start-timeout="+ciliumTimeout.String())
 	if err != nil {

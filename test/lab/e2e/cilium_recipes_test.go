@@ -165,6 +165,7 @@ func (r *ciliumRig) vlanPasses() {
 	r.startServing("iot", "iot")
 	r.fetches("iot", "far", "far")
 	r.remove("iot")
+	r.deleteNAD("iot")
 }
 
 func (r *ciliumRig) bridgeSurvivesRestart() {
