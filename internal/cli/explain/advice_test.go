@@ -31,25 +31,28 @@ func TestOnlyPluginsWithAMasterGetAdviceAboutIt(t *testing.T) {
 }
 
 func TestCheckNetworkIsSuggestedWhereProbesCanStart(t *testing.T) {
-	const vf, mac = "example.com/vf", "02:00:00:00:00:01"
+	const vf = "example.com/vf"
+	link := netstatus.Entry{MAC: "02:00:00:00:00:01", MTU: 1500}
 	pod := &corev1.Pod{Spec: corev1.PodSpec{Containers: []corev1.Container{{Resources: corev1.ResourceRequirements{Limits: corev1.ResourceList{vf: {}}}}}}}
 	for name, c := range map[string]struct {
-		keys, resource, mac string
-		want                bool
+		keys, resource string
+		entry          netstatus.Entry
+		want           bool
 	}{
-		"macvlan":           {`"type":"macvlan"`, "", mac, true},
-		"a VF":              {`"type":"sriov"`, vf, mac, true},
-		"a VF on vfio-pci":  {`"type":"sriov"`, vf, "", false},
-		"a VF from a claim": {`"type":"sriov"`, "example.com/claimed", mac, false},
-		"a bond":            {`"type":"bond","linksInContainer":true`, "", mac, false},
-		"a VLAN on net1":    {`"type":"vlan","linkInContainer":true`, "", mac, false},
-		"a whole NIC":       {`"type":"host-device"`, "", mac, false},
-		"a fixed address":   {`"type":"macvlan","ipam":{"type":"static","addresses":[{"address":"192.0.2.9/24"}]}`, "", mac, false},
+		"macvlan":           {`"type":"macvlan"`, "", link, true},
+		"a VF":              {`"type":"sriov"`, vf, link, true},
+		"a VF on vfio-pci":  {`"type":"sriov"`, vf, netstatus.Entry{MAC: link.MAC}, false},
+		"a NIC on vfio-pci": {`"type":"host-device"`, vf, netstatus.Entry{}, false},
+		"a VF from a claim": {`"type":"sriov"`, "example.com/claimed", link, false},
+		"a bond":            {`"type":"bond","linksInContainer":true`, "", link, false},
+		"a VLAN on net1":    {`"type":"vlan","linkInContainer":true`, "", link, false},
+		"a whole NIC":       {`"type":"host-device"`, "", link, false},
+		"a fixed address":   {`"type":"macvlan","ipam":{"type":"static","addresses":[{"address":"192.0.2.9/24"}]}`, "", link, false},
 	} {
 		n := get.ParseNetwork(rest.Object{Raw: fmt.Appendf(nil, `{"spec":{"config":%q}}`, "{"+c.keys+"}")})
 		n.Resource = c.resource
 		var d Diagnosis
-		d.suggest("shop/lan", canProbe(n, pod, netstatus.Entry{MAC: c.mac}))
+		d.suggest("shop/lan", canProbe(n, pod, c.entry))
 		if slices.Contains(d.Next, "weft check network shop/lan") != c.want {
 			t.Errorf("%s: the next steps are %q, want check network: %t", name, d.Next, c.want)
 		}
