@@ -28,8 +28,8 @@ func TestDevicePluginGuide(t *testing.T) {
 	r.pullTestpmd()
 	r.with("ipam")
 	r.nad("peer", `{"cniVersion":"1.0.0","type":"macvlan","master":"data","ipam":{"type":"static","addresses":[{"address":"10.58.0.1/24"}]}}`)
-	r.create("peer", "peer")                                                       // the first node's data link is on the network of the VM's NIC
-	r.vm = r.withMachine(r.cp.StartMachine(t.Context(), exampleNode, "xfrm_user")) // bond-cni opens all kinds of netlink socket
+	r.create("peer", "peer")                                                                    // the first node's data link is on the network of the VM's NIC
+	r.vm = r.withMachine(r.cp.StartMachine(t.Context(), exampleNode, "xfrm_user", "nfnetlink")) // bond-cni opens all kinds of netlink socket
 	own := r.node
 	defer func() { r.node = own }()
 	r.node = r.vm.machine

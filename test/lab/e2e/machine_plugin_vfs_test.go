@@ -28,7 +28,7 @@ func (r *pluginRig) keepsDeviceInfo(pod string, offered [][]string) {
 		}
 		return nil
 	})
-	r.replaceAgent()
+	r.deleteAgent()
 	r.kubectl("annotate", "pod", pod, statusAnnotation+"-") // the new agent must write it
 	r.reportedAddress(pod, "bond0")
 	if got := r.reportedDevices(pod); !maps.Equal(got, before) {

@@ -36,7 +36,7 @@ if grep -q weft.masquerade /proc/cmdline; then # under KubeVirt, which has no su
 	ip addr flush dev eth0
 	ip addr add 10.0.2.2/24 dev eth0
 	ip route add default via 10.0.2.1
-	address_later_nics &
+	[ ! -e /sys/class/net/eth1 ] || address_later_nics & # a guest that migrates has one NIC, and stays idle
 	exec nc -ll -p 7 -e cat
 fi
 exec 3<>"$(port weft.orders)"

@@ -22,6 +22,7 @@ import (
 
 	"github.com/containernetworking/cni/pkg/invoke"
 	"github.com/containernetworking/cni/pkg/skel"
+	types100 "github.com/containernetworking/cni/pkg/types/100"
 	"github.com/containernetworking/cni/pkg/version"
 	"github.com/vishvananda/netlink"
 )
@@ -57,6 +58,9 @@ func add(args *skel.CmdArgs) error {
 	if err != nil {
 		return err
 	}
+	if current, ok := result.(*types100.Result); ok && !onVFIO(wanted.DeviceID) {
+		current.Interfaces[0].Mtu = 1500 // of the lab's VFs; unlike host-device, the real plugin reports it
+	}
 	return result.Print()
 }
 
@@ -75,7 +79,7 @@ func del(args *skel.CmdArgs) error {
 	if err := invoke.DelegateDel(context.Background(), "host-device", args.StdinData, nil); err != nil {
 		return err
 	}
-	if _, err := os.Stat("/sys/bus/pci/drivers/vfio-pci/" + before.DeviceID); err == nil {
+	if onVFIO(before.DeviceID) {
 		return fmt.Errorf("failed to get netlink device with name %s: %q", args.IfName, "Link not found")
 	}
 	return nil
@@ -103,6 +107,11 @@ func (s settings) apply() (before settings, _ error) {
 		errs = append(errs, netlink.LinkSetVfSpoofchk(pf, vf.ID, s.SpoofChk == "on"))
 	}
 	return before, errors.Join(errs...)
+}
+
+func onVFIO(address string) bool {
+	_, err := os.Stat("/sys/bus/pci/drivers/vfio-pci/" + address)
+	return err == nil
 }
 
 func findVF(address string) (netlink.Link, netlink.VfInfo, error) {
