@@ -70,6 +70,8 @@ type pluginResource struct{ ResourceName string }
 func (r *pluginRig) offerVFs() [][]string {
 	create, _, _ := strings.Cut(manual.Code(r.t, "guides/dra.md", "sriov_numvfs"), "\n")
 	r.vm.on(create)
+	// The VM has no udev. sriov-cni restores a VF's name inside the pod, and so could not return one named eth0.
+	r.vm.on(fmt.Sprintf("for vf in /sys/class/net/%s/device/virtfn*; do /usr/bin/ip link set $(ls $vf/net) name %[1]sv${vf##*virtfn} || exit; done", lab.PF))
 	vfs := strings.Fields(r.vm.on("for vf in /sys/class/net/" + lab.PF + "/device/virtfn*; do basename $(readlink $vf); done"))
 	manifest := manual.Code(r.t, "guides/dra.md", "kind: ConfigMap")
 	r.pipe(manifest, "kubectl apply --dry-run=server -f -")
