@@ -12,6 +12,7 @@ import (
 
 	resourceapi "k8s.io/api/resource/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/dynamic-resource-allocation/resourceslice"
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
@@ -170,7 +171,7 @@ func TestDRASlicesAccepted(t *testing.T) {
 	for _, pool := range []string{"trial", strings.Repeat("p", 64), "Fast_Net"} {
 		made, problems := publish.Build(publish.Config{
 			Driver: draDriver, Node: "worker-node-1", Pools: []v2alpha1.DevicePool{{Name: pool, Filter: &v2alpha1.DeviceFilter{}}},
-		}, devices, nil)
+		}, devices, nil, resourceslice.DriverResources{})
 		count := 0
 		for name, p := range made.Pools {
 			for i, s := range p.Slices {
