@@ -18,13 +18,14 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"strconv"
 
 	"github.com/containernetworking/cni/pkg/invoke"
 	"github.com/containernetworking/cni/pkg/skel"
 	types100 "github.com/containernetworking/cni/pkg/types/100"
 	"github.com/containernetworking/cni/pkg/version"
-	"github.com/vishvananda/netlink"
 )
 
 func main() { skel.PluginMainFuncs(skel.CNIFuncs{Add: add, Del: del}, version.All, "") }
@@ -93,20 +94,23 @@ func (s settings) apply() (before settings, _ error) {
 	}
 	before.DeviceID = s.DeviceID
 	word := map[bool]string{true: "on", false: "off"}
-	var errs []error
+	var changes []string
 	if s.VLAN != nil {
-		before.VLAN = &vf.Vlan
-		errs = append(errs, netlink.LinkSetVfVlan(pf, vf.ID, *s.VLAN))
+		before.VLAN = &vf.VLANs[0].VLAN
+		changes = append(changes, "vlan", strconv.Itoa(*s.VLAN))
 	}
 	if s.Trust != "" {
-		before.Trust = word[vf.Trust == 1]
-		errs = append(errs, netlink.LinkSetVfTrust(pf, vf.ID, s.Trust == "on"))
+		before.Trust = word[vf.Trust]
+		changes = append(changes, "trust", s.Trust)
 	}
 	if s.SpoofChk != "" {
-		before.SpoofChk = word[vf.Spoofchk]
-		errs = append(errs, netlink.LinkSetVfSpoofchk(pf, vf.ID, s.SpoofChk == "on"))
+		before.SpoofChk = word[vf.SpoofChk]
+		changes = append(changes, "spoofchk", s.SpoofChk)
 	}
-	return before, errors.Join(errs...)
+	if len(changes) > 0 {
+		_, err = ip(append([]string{"link", "set", "dev", pf, "vf", strconv.Itoa(vf.ID)}, changes...)...)
+	}
+	return before, err
 }
 
 func onVFIO(address string) bool {
@@ -114,20 +118,42 @@ func onVFIO(address string) bool {
 	return err == nil
 }
 
-func findVF(address string) (netlink.Link, netlink.VfInfo, error) {
+func ip(args ...string) ([]byte, error) {
+	out, err := exec.Command("/usr/bin/ip", args...).CombinedOutput()
+	if err != nil {
+		return nil, fmt.Errorf("ip %s: %w: %s", args, err, out)
+	}
+	return out, nil
+}
+
+// vfInfo is a VF in the output of ip -json.
+type vfInfo struct {
+	ID              int                   `json:"vf"`
+	VLANs           [1]struct{ VLAN int } `json:"vlan_list"`
+	Trust, SpoofChk bool
+}
+
+func findVF(address string) (pf string, _ vfInfo, _ error) {
 	dir := "/sys/bus/pci/devices/" + address + "/physfn/"
 	names, err := os.ReadDir(dir + "net")
 	if err != nil {
-		return nil, netlink.VfInfo{}, err
+		return "", vfInfo{}, err
 	}
-	pf, err := netlink.LinkByName(names[0].Name())
+	pf = names[0].Name()
+	out, err := ip("-json", "link", "show", "dev", pf)
 	if err != nil {
-		return nil, netlink.VfInfo{}, err
+		return "", vfInfo{}, err
 	}
-	for _, vf := range pf.Attrs().Vfs {
+	var links [1]struct {
+		VFs []vfInfo `json:"vfinfo_list"`
+	}
+	if err := json.Unmarshal(out, &links); err != nil {
+		return "", vfInfo{}, err
+	}
+	for _, vf := range links[0].VFs {
 		if target, _ := os.Readlink(fmt.Sprint(dir, "virtfn", vf.ID)); filepath.Base(target) == address {
 			return pf, vf, nil
 		}
 	}
-	return nil, netlink.VfInfo{}, fmt.Errorf("%s is not a VF", address)
+	return "", vfInfo{}, fmt.Errorf("%s is not a VF", address)
 }
