@@ -22,7 +22,7 @@ func (c *comparison) detectDamage(t *testing.T) {
 			"unprotected", "nft delete table inet weft-primary; ip rule flush table 9479; ip route flush metric 9479 exact 10.96.0.0/16",
 			"+connection: from a remote pod IPv4 tcp fails",
 		},
-		{"segments-too-large", "nft flush chain inet weft-primary postrouting; ip route flush cache", "+connection: from a remote pod IPv4 tcp fails"},
+		{"segments-too-large", "nft flush chain inet weft-primary postrouting", "+connection: from a remote pod IPv4 tcp fails"},
 		{"tracked", insert + "ct state new", "+sysctl: /proc/sys/net/netfilter/nf_conntrack_count:some"},
 	}
 	for _, d := range damages {
@@ -33,6 +33,10 @@ func (c *comparison) detectDamage(t *testing.T) {
 			_, err := c.weft.inPod(t.Context(), w, d.script)
 			must(t, err)
 			eventually.NoError(t, "the comparison to fail with "+d.want, func() error {
+				// Each comparison teaches the pod its paths' MTUs, which would hide large segments from the next.
+				if _, err := c.weft.inPod(t.Context(), w, "ip route flush cache"); err != nil {
+					return err
+				}
 				if _, err := c.rowsShown(t.Context(), w, attached); err == nil || !strings.Contains(err.Error(), d.want) {
 					return fmt.Errorf("its error is: %w", err)
 				}
