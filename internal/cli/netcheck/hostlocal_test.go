@@ -136,6 +136,7 @@ func TestProbePodsAvoidUsedAddresses(t *testing.T) {
 		"whereabouts":                  {config: whereabouts, holders: web, want: "any any"},
 		"whereabouts and a node":       {config: whereabouts, report: onLAN, want: "any any", warning: sharedRange},
 		"whereabouts and a lease":      {config: whereabouts, holders: leased, want: "any any", warning: sharedRange},
+		"whereabouts, a failed list":   {config: whereabouts, listStatus: http.StatusBadRequest, want: "any any", warning: "pods of other networks"},
 		"whereabouts that Weft serves": {config: whereabouts, holders: leased, nodes: "n2", report: `{"ipam":["whereabouts"]}`, want: "any"},
 
 		"an unused MAC":           {config: macvlan + mac, holders: web, want: "any any"},
