@@ -15,9 +15,13 @@ import (
 // their plugins.
 func TestDeviceGuidesPassLint(t *testing.T) {
 	const nad = "apiVersion: k8s.cni.cncf.io/v1\nkind: NetworkAttachmentDefinition\nmetadata: {name: variant}\nspec: {config: %q}\n"
-	for _, guide := range []string{"dra.md", "dhcp.md"} {
+	for _, guides := range [][]string{{"sriov.md", "dra.md", "dpdk.md", "rdma.md"}, {"dhcp.md"}} {
+		var blocks []manual.Block
+		for _, guide := range guides {
+			blocks = append(blocks, manual.Page(t, "guides/"+guide).Blocks...)
+		}
 		var objects, inputs []string
-		for _, b := range manual.Page(t, "guides/"+guide).Blocks {
+		for _, b := range blocks {
 			switch block := b.Text; {
 			case strings.HasPrefix(block, "apiVersion:"):
 				objects = append(objects, block)
@@ -26,13 +30,13 @@ func TestDeviceGuidesPassLint(t *testing.T) {
 			}
 		}
 		if len(objects) == 0 || len(inputs) == 0 {
-			t.Fatalf("%s has %d manifests and %d other configurations, want both", guide, len(objects), len(inputs))
+			t.Fatalf("%s has %d manifests and %d other configurations, want both", guides, len(objects), len(inputs))
 		}
 		for _, input := range append(inputs, strings.Join(objects, "---\n")) {
 			cmd := weft(t.Context(), t, "lint", "-f", "-")
 			cmd.Stdin = strings.NewReader(input)
 			if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), " 0 faults, 0 warnings") {
-				t.Errorf("%s: want no finding, got %v:\n%s\nfor:\n%s", guide, err, out, input)
+				t.Errorf("%s: want no finding, got %v:\n%s\nfor:\n%s", guides, err, out, input)
 			}
 		}
 	}

@@ -30,7 +30,9 @@ To suppress a warning for one object, annotate the object or pod template that t
 	`All commands, the webhook and the events then omit the warning. The annotation cannot suppress a fault, with one exception: ` +
 	`´lint´ and ´doctor´ accept ´missing-network´, because the NAD may be in files that they did not check.
 
-    %s: node-local-ipam,overlapping-ranges
+´´´yaml
+%s: node-local-ipam,overlapping-ranges
+´´´
 `
 
 // rules returns the reference page of the lint rules.

@@ -1,7 +1,7 @@
 # A pod with all eight GPUs of a node, each with the RoCE NIC on its own PCIe root. Each rail is a subnet
 # with a gateway to the others. On the nodes with the label gpu-rails=true, the NICs must be down and have no
 # address. Replace rail0 to rail7 with their names, the subnets with yours, and the image. The GPU's DRA
-# driver provides the class gpu.nvidia.com. For InfiniBand and clouds, see docs/guides/dra.md.
+# driver provides the class gpu.nvidia.com. For InfiniBand and clouds, see docs/guides/rdma.md.
 apiVersion: cilium.io/v2alpha1
 kind: CiliumNetworkDriverClusterConfig
 metadata: {name: gpu-rails}

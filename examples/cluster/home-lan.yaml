@@ -36,7 +36,8 @@ spec:
     metadata:
       labels: {app: home}
       annotations:
-        k8s.v1.cni.cncf.io/networks: '[{"name":"lan", "ips":["192.168.1.200/24"]}]'
+        k8s.v1.cni.cncf.io/networks: |
+          [{"name": "lan", "ips": ["192.168.1.200/24"]}]
     spec:
       terminationGracePeriodSeconds: 1
       containers:

@@ -69,7 +69,7 @@ func constantText(e ast.Expr) (string, bool) {
 }
 
 // symptomSections are the sections of the troubleshooting page whose tables list symptoms instead of messages.
-var symptomSections = []string{"Find your symptom", "Look inside a pod"}
+var symptomSections = []string{"Find your symptom", "Look inside a pod", "Rare symptoms"}
 
 // TestTroubleshooting checks that each other section starts with a command and quotes real messages.
 func TestTroubleshooting(t *testing.T) {

@@ -57,7 +57,7 @@ func (d *ClusterDoctor) checkCiliumBridges(object string) {
 	if len(bridged) > 0 {
 		d.AddAt(ResultWarn, checks.Cilium, object, "devices",
 			"is empty, and Cilium does not detect bridges, so its agent may not start again where a bridge has the node's address: "+output.Some(bridged),
-			"before Cilium restarts, list the bridge in its Helm value devices and set forceDeviceDetection=true, as in docs/guides/prepare-nodes.md")
+			"before Cilium restarts, list the bridge in its Helm value devices and set forceDeviceDetection=true, as in docs/platforms/cilium.md")
 	}
 	if len(unknown) > 0 {
 		d.Skip("whether Cilium detects the link with the node's address on %s, because no agent reports it", output.Some(unknown))

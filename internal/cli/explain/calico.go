@@ -21,7 +21,7 @@ import (
 const (
 	CalicoAdoption = "isGateway gives the bridge an address that Calico can take for the node's own, which cuts off the node's pods"
 	CalicoRemedy   = "give the bridge a name that starts with br-, or pin Calico's address in its operator's Installation or in calico-node, " +
-		"as in docs/install.md; if Calico is known to ignore the bridge, suppress the rule " + string(rule.GatewayBridgeWithUplink) + " on the NAD"
+		"as in docs/platforms/calico.md; if Calico is known to ignore the bridge, suppress the rule " + string(rule.GatewayBridgeWithUplink) + " on the NAD"
 )
 
 // CalicoNodes lists the nodes on which Calico can take the gateway's address of a network for the node's own.

@@ -32,7 +32,7 @@ func TestDRAGuideChoosesVFs(t *testing.T) {
 		manual.Code(t, "guides/dra.md", "kind: DeviceClass"),
 		manual.Code(t, "guides/dra.md", "name: second-port"),
 		strings.Replace(manual.Code(t, "guides/dra.md", "name: dpdk-app"), "sriov-claim", "second-port", 1),
-		manual.Code(t, "guides/dra.md", "name: gpu-app"),
+		manual.Code(t, "guides/rdma.md", "name: gpu-app"),
 	}, "---\n"))
 
 	for pod, devices := range map[string]int{"dpdk-app": 1, "gpu-app": 2} {

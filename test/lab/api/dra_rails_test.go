@@ -194,9 +194,9 @@ func TestDRAEightInfiniBandRails(t *testing.T) {
 	nics := gpuNICs("InfiniBand")
 	n.kernel = sysfsKernel{memory{n.host}, imitateSysfs(t, nics)}
 	n.start()
-	configuration := manual.Section(t, "guides/dra.md", "InfiniBand").Blocks[0].Text
-	classSelector := manual.Code(t, "guides/dra.md", `linkLayer == "InfiniBand"`)
-	requestSelector := manual.Code(t, "guides/dra.md", "?rdmaName")
+	configuration := manual.Section(t, "guides/rdma.md", "InfiniBand").Blocks[0].Text
+	classSelector := manual.Code(t, "guides/rdma.md", `linkLayer == "InfiniBand"`)
+	requestSelector := manual.Code(t, "guides/rdma.md", "?rdmaName")
 	// indented makes a block as deep as the example's.
 	indented := func(block string, depth int) string {
 		return regexp.MustCompile(`(?m)^`).ReplaceAllString(strings.TrimSpace(block), strings.Repeat(" ", depth))

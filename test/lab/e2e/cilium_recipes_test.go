@@ -61,7 +61,7 @@ func newCiliumRig(t *testing.T) *ciliumRig {
 	r := &ciliumRig{manualRig: newReaderRig(t)}
 	r.uninstallAtEnd()
 	r.run(installChart + "ipam.enabled=true,operator.enabled=false")
-	r.values = replaceKubeProxy + manual.Code(t, "guides/prepare-nodes.md", "forceDeviceDetection") + manual.Code(t, "guides/prepare-nodes.md", "vlanBypass")
+	r.values = replaceKubeProxy + manual.Code(t, "platforms/cilium.md", "forceDeviceDetection") + manual.Code(t, "platforms/cilium.md", "vlanBypass")
 	r.configureCilium(r.values)
 	r.vm = r.withMachine(r.cp.StartCiliumMachine(t.Context(), "cilium-lan"))
 
@@ -136,7 +136,7 @@ func (r *ciliumRig) defaultRouteKeepsServices() {
 	r.fails("early", lookUp)
 	r.remove("early")
 
-	r.pipe(manual.Code(r.t, "guides/primary-network.md", "clusterRoutes:"), "helm upgrade weft $CHART -n kube-system --reuse-values -f -")
+	r.run(manual.Code(r.t, "guides/primary-network.md", "clusterRoutes"))
 	r.run("kubectl -n kube-system rollout status daemonset/weft-agent")
 	r.startServing("routed", networks)
 	r.prints("kubectl exec routed -- "+lookUp, "Address: 10.96.0.1")

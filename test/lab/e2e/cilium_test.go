@@ -84,7 +84,7 @@ func TestCilium(t *testing.T) {
 // configureCilium gives Cilium's chart the value that the manual asks of everyone, and further ones.
 func (r *rig) configureCilium(values string) {
 	r.t.Helper()
-	has(r.t, manual.Command(r.t, "install.md", "helm upgrade cilium"), "--set cni.exclusive=false")
+	has(r.t, manual.Command(r.t, "platforms/cilium.md", "helm upgrade cilium"), "--set cni.exclusive=false")
 	r.t.Cleanup(func() { succeeds(r.t, r.cp.RemoveCilium(r.ctx())) })
 	succeeds(r.t, r.cp.ConfigureCilium(r.t.Context(), "cni: {exclusive: false}\n"+values))
 }

@@ -25,6 +25,7 @@ func TestDHCPGuide(t *testing.T) {
 	r.run(installChart + "operator.replicas=1")
 	r.run(manual.Code(t, "guides/dhcp.md", "dhcpDaemon.enabled"))
 	r.pipe(manual.Code(t, "guides/dhcp.md", "kind: NetworkAttachmentDefinition"), "kubectl apply -f -")
+	has(t, r.run("weft check network office"), networkWorks)
 	r.reservation()
 	r.defaultRoute()
 }
@@ -35,12 +36,12 @@ type dhcpRig struct {
 	log    logstest.Buffer // dnsmasq's
 }
 
-// serveDHCP runs dnsmasq with the guide's reservation. By default it announces itself as the router.
+// serveDHCP runs dnsmasq with the guide's lines. By default it announces itself as the router.
 func (r *dhcpRig) serveDHCP() {
 	ctx, stop := context.WithCancel(r.ctx())
 	cmd := exec.CommandContext(ctx, "nsenter", "--net", "--target", strconv.Itoa(int(r.router)),
 		"dnsmasq", "--no-daemon", "--conf-file=-", "--port=0", "--leasefile-ro", "--no-ping", "--dhcp-range=192.168.1.100,192.168.1.199,12h")
-	cmd.Stdin = strings.NewReader(manual.Code(r.t, "guides/dhcp.md", "dhcp-host"))
+	cmd.Stdin = strings.NewReader(manual.Code(r.t, "guides/dhcp.md", "dhcp-host") + manual.Code(r.t, "guides/dhcp.md", "dhcp-vendorclass"))
 	cmd.Stderr = &r.log
 	if err := cmd.Start(); err != nil {
 		r.t.Fatal(err)
@@ -78,7 +79,7 @@ func (r *dhcpRig) reservation() {
 	r.run("kubectl delete deployment/reserved --cascade=foreground")
 }
 
-// defaultRoute checks where a pod's packets go, without and with each of the guide's two settings.
+// defaultRoute checks where a pod's packets go, without and with each of the guide's settings.
 func (r *dhcpRig) defaultRoute() {
 	const toRouter, toCluster = "… via 192.168.1.1 dev net1 …", "… dev eth0 …"
 	r.at(r.cp.Nodes()[1]).create("other", "")
@@ -107,8 +108,17 @@ func (r *dhcpRig) defaultRoute() {
 		reaches("192.168.1.1")
 	})
 
+	option121 := manual.Code(r.t, "guides/dhcp.md", "vendor-class-identifier")
+	r.nad("office", option121)
+	withClient(func() {
+		route("172.20.0.1", toRouter)
+		route(farClient, toCluster)
+	})
+	r.nad("office", replaced(r.t, option121, "k8s-pods", "laptop"))
+	withClient(func() { route(farClient, toRouter) })
+
 	r.pipe(manual.Code(r.t, "guides/dhcp.md", "kind: NetworkAttachmentDefinition"), "kubectl replace -f -")
-	r.run(manual.Code(r.t, "guides/dhcp.md", "clusterRoutes"))
+	r.run(manual.Code(r.t, "guides/primary-network.md", "clusterRoutes"))
 	withClient(func() {
 		reaches(farClient)
 		reaches(other)

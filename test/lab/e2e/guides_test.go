@@ -28,6 +28,17 @@ func TestGuides(t *testing.T) {
 	r.primaryNetworkGuide()
 	r.dhcpGuide()
 	r.newNodesGuide()
+	r.debugLogging()
+}
+
+func (r *manualRig) debugLogging() {
+	r.paste(manual.Section(r.t, "operations/running.md", "Debug logging"))
+	r.run("kubectl -n kube-system rollout status daemonset/weft-agent")
+	r.create("logged", "extra")
+	r.running("logged")
+	has(r.t, r.run("kubectl -n kube-system logs -l app.kubernetes.io/component=agent --tail=-1"), "DEBUG")
+	has(r.t, r.shell("cat /var/log/weft-cni.log"), "logged")
+	r.remove("logged")
 }
 
 // labImages replaces the images that the lab cannot pull.
@@ -51,7 +62,7 @@ func (r *manualRig) podNetworksGuide() {
 	r.paste(manual.Section(r.t, "guides/pod-networks.md", "Request networks"))
 	r.address(r.running("web"), "net1", "10.12.0.")
 	r.run(manual.Code(r.t, "guides/lost-interfaces.md", "helm upgrade")) // turns hot-plug on
-	r.paste(manual.Section(r.t, "guides/pod-networks.md", "Hot-plug"))
+	r.paste(manual.Section(r.t, "guides/pod-networks.md", "Hotplug networks into a running pod"))
 	r.prints("kubectl exec web -- ip -4 address show data1", "inet 10.12.0.…/24 …")
 }
 
@@ -89,12 +100,12 @@ func (r *manualRig) policyGuide() {
 }
 
 func (r *manualRig) primaryNetworkGuide() {
-	r.pipe(manual.Code(r.t, "guides/primary-network.md", "agent:"), "helm upgrade weft $CHART -n kube-system --reuse-values --wait -f -")
+	r.run(manual.Code(r.t, "guides/primary-network.md", "clusterRoutes"))
 	r.applyExample("default-route/pods.yaml")
-	r.create("routed", r.pastedNetworks(manual.Section(r.t, "guides/primary-network.md", "Change the default route safely"), `"lan"`, `"uplink"`, "192.168.1.1", "10.31.0.1"))
-	r.running("routed", "ipv4")
-	r.prints("kubectl exec routed -- ip route", "default via 10.31.0.1 dev net1 …")
-	r.remove("routed")
+	out := r.paste(manual.Section(r.t, "guides/primary-network.md", "Change the default route safely"), `"lan"`, `"uplink"`, "192.168.1.1", "10.31.0.1")
+	has(r.t, out, "default via 10.31.0.1 dev net1")
+	r.run("kubectl delete pod via-router --now")
+	r.running("ipv4")
 	r.prints("kubectl exec ipv4 -- ip route", "default via 10.31.0.1 dev net1 …\n10.244.0.0/16 via … dev eth0 …\n169.254.20.10 via … dev eth0 …")
 	has(r.t, r.inNetwork(r.get("ipv4"), "ip", "rule"), "fwmark 0x10000000/0x10000000 lookup 9479")
 	r.prints("kubectl exec ipv4 -- nslookup -type=a kubernetes.default.svc.cluster.local", "Address: 10.96.0.1")

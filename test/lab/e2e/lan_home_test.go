@@ -90,8 +90,10 @@ func (r *homeRig) follow(section manual.Part) (out string) {
 			out = r.run(strings.ReplaceAll(text, homeExample, r.example))
 		case "bash":
 			r.onNodes(text)
-		case "yaml": // an indented manifest only quotes the example's file
-			lab.Apply(r.t, r.edit(text, 0), "--namespace="+r.ns)
+		case "yaml":
+			if !strings.Contains(section.Text, homeExample) { // otherwise a command applies that file
+				lab.Apply(r.t, r.edit(text, 0), "--namespace="+r.ns)
+			}
 		}
 	}
 	r.nodesAnswer()

@@ -21,7 +21,7 @@ import (
 	"github.com/weftnet/weft/test/manual"
 )
 
-// Addresses, DPDK and whole NICs on a VM node, with the parameters that docs/guides/dra.md shows.
+// Addresses, DPDK and whole NICs on a VM node, with the parameters that the guides show.
 func TestWorkloadClaims(t *testing.T) {
 	needs(t, vmNode)
 	r := newMachineRig(t, "ipam")
@@ -37,7 +37,7 @@ func TestWorkloadClaims(t *testing.T) {
 	lab.Apply(t, strings.Replace(config, "      filter:", "      allowVFIO: true\n      filter:", 1))
 	r.offers(1, "0000-00-14-0", "0000-00-14-2", "0000-00-14-4", "0000-00-14-6")
 	_, r.links = r.vfs()
-	lab.Apply(t, objects+"---\n"+template("static", sriovClass, claimParameters(t, manual.Section(t, "guides/dra.md", "Addresses")))+template("dpdk", sriovClass, claimParameters(t, manual.Section(t, "guides/dra.md", "DPDK")))+
+	lab.Apply(t, objects+"---\n"+template("static", sriovClass, claimParameters(t, manual.Section(t, "guides/dra.md", "Addresses")))+template("dpdk", sriovClass, claimParameters(t, manual.Section(t, "guides/dpdk.md", "Claim a VF for DPDK")))+
 		template("peer", sriovClass, `{podIfName: net1, ipv4Addr: 192.0.2.1/24, ipv6Addr: "2001:db8::1/64"}`), "--namespace="+r.ns)
 	r.part("addresses", r.staticAddresses)
 	r.part("leased addresses", func() { r.leasedAddresses(sriovClass) })

@@ -17,7 +17,7 @@ import (
 	"github.com/weftnet/weft/test/manual"
 )
 
-// The recipes of docs/guides/dra.md for the SR-IOV device plugin carry traffic. That plugin, sriov-cni and
+// The manual's recipes for the SR-IOV device plugin carry traffic. That plugin, sriov-cni and
 // bond-cni are stand-ins unless SRIOV_PROGRAMS is set; the VFs, the bond, host-device and testpmd are real.
 func TestDevicePluginGuide(t *testing.T) {
 	needs(t, vmNode)
@@ -25,6 +25,7 @@ func TestDevicePluginGuide(t *testing.T) {
 	r := &pluginRig{manualRig: &manualRig{rig: base, sh: lab.NewShell(t, base.ns)}}
 	programs := r.sriovPrograms()
 	r.pullBusybox()
+	r.sriovVM = readSRIOVVM(t, r.ns)
 	r.pullTestpmd()
 	r.with("ipam")
 	r.nad("peer", `{"cniVersion":"1.0.0","type":"macvlan","master":"data","ipam":{"type":"static","addresses":[{"address":"10.58.0.1/24"}]}}`)
@@ -42,6 +43,7 @@ func TestDevicePluginGuide(t *testing.T) {
 	r.checksAnUntaggedNetwork()
 	r.deletesVFPodsAtOnce(offered)
 	r.collectsAnOrphanedVF()
+	r.passesAVFToALauncher(offered[0])
 }
 
 // driverctl imitates that program's set-override, because the VM has neither bash nor udev.
@@ -59,7 +61,8 @@ driverctl() {
 // pluginRig follows the guide with a VM as its node.
 type pluginRig struct {
 	*manualRig
-	vm *machineRig
+	vm      *machineRig
+	sriovVM sriovVM
 }
 
 // pluginResource is an entry of the device plugin's resourceList.
@@ -68,12 +71,12 @@ type pluginResource struct{ ResourceName string }
 // offerVFs creates the guide's VFs and returns them by resource. The VM has one PF, so each resource gets
 // half of its VFs.
 func (r *pluginRig) offerVFs() [][]string {
-	create, _, _ := strings.Cut(manual.Code(r.t, "guides/dra.md", "sriov_numvfs"), "\n")
+	create, _, _ := strings.Cut(manual.Code(r.t, "guides/sriov.md", "sriov_numvfs"), "\n")
 	r.vm.on(create)
 	// The VM has no udev. sriov-cni restores a VF's name inside the pod, and so could not return one named eth0.
 	r.vm.on(fmt.Sprintf("for vf in /sys/class/net/%s/device/virtfn*; do /usr/bin/ip link set $(ls $vf/net) name %[1]sv${vf##*virtfn} || exit; done", lab.PF))
 	vfs := strings.Fields(r.vm.on("for vf in /sys/class/net/" + lab.PF + "/device/virtfn*; do basename $(readlink $vf); done"))
-	manifest := manual.Code(r.t, "guides/dra.md", "kind: ConfigMap")
+	manifest := manual.Code(r.t, "guides/sriov.md", "kind: ConfigMap")
 	r.pipe(manifest, "kubectl apply --dry-run=server -f -")
 	var object corev1.ConfigMap
 	if err := yaml.UnmarshalStrict([]byte(manifest), &object); err != nil {
@@ -93,9 +96,9 @@ func (r *pluginRig) offerVFs() [][]string {
 // bondedVFs starts the pod with one VF and the pod with a bond. A connection between them outlasts the
 // bond's active VF.
 func (r *pluginRig) bondedVFs(offered [][]string) {
-	r.pipe(manual.Code(r.t, "guides/dra.md", "name: sriov-pod"), "kubectl apply -f -")
+	r.pipe(manual.Code(r.t, "guides/sriov.md", "name: sriov-pod"), "kubectl apply -f -")
 	r.running("sriov-pod")
-	r.pipe(manual.Code(r.t, "guides/dra.md", "name: bonded"), "kubectl apply -f -")
+	r.pipe(manual.Code(r.t, "guides/sriov.md", "name: bonded"), "kubectl apply -f -")
 	r.running("bonded")
 	address := r.reportedAddress("bonded", "bond0")
 	devices := r.reportedDevices("bonded")
@@ -107,7 +110,7 @@ func (r *pluginRig) bondedVFs(offered [][]string) {
 		r.t.Errorf("want check network for the bond's ports only, got:\n%s", out)
 	}
 
-	active := manual.Code(r.t, "guides/dra.md", "/proc/net/bonding")
+	active := manual.Code(r.t, "guides/sriov.md", "/proc/net/bonding")
 	r.prints(active, "Currently Active Slave: net1")
 	r.exec("bonded", "sh", "-c", "nc -ll -p 7 -e cat </dev/null >/dev/null 2>&1 &")
 	r.prints("kubectl exec sriov-pod -- sh -c 'echo hello | nc "+address+" 7'", "hello")
@@ -131,20 +134,20 @@ func (r *pluginRig) bondedVFs(offered [][]string) {
 // testpmdOnNIC binds the VM's whole NIC, pings testpmd from the other node, and gives the NIC back.
 func (r *pluginRig) testpmdOnNIC() {
 	nic := strings.TrimSpace(r.vm.on("basename $(readlink /sys/class/net/" + lab.PF + "/device)"))
-	r.vm.on(driverctl + strings.Replace(manual.Code(r.t, "guides/dra.md", "driverctl"), "0000:00:06.0", nic, 1))
+	r.vm.on(driverctl + strings.Replace(manual.Code(r.t, "guides/dpdk.md", "driverctl"), "0000:00:06.0", nic, 1))
 	r.restartKubelet(r.node)
 	// A starting kubelet deletes the sockets of device plugins. It reports the hugepages after that.
 	r.prints("kubectl describe node "+exampleNode+" | grep hugepages", "hugepages-2Mi: 128Mi")
 	var resource pluginResource
-	if err := json.Unmarshal([]byte(manual.Code(r.t, "guides/dra.md", `"drivers"`)), &resource); err != nil {
+	if err := json.Unmarshal([]byte(manual.Code(r.t, "guides/dpdk.md", `"drivers"`)), &resource); err != nil {
 		r.t.Fatal(err)
 	}
 	r.offer(resource, nic)
-	r.pipe(manual.Code(r.t, "guides/dra.md", "name: testpmd"), "kubectl apply -f -")
+	r.pipe(manual.Code(r.t, "guides/dpdk.md", "name: testpmd"), "kubectl apply -f -")
 	r.running("peer", "testpmd")
 	r.prints("kubectl exec peer -- ping -c1 -W5 "+r.reportedAddress("testpmd", "net1"), "… 1 packets received …")
-	r.prints(manual.Code(r.t, "guides/dra.md", "grep PCIDEVICE_"), "PCIDEVICE_INTEL_COM_DPDK="+nic)
-	has(r.t, r.run(manual.Code(r.t, "guides/dra.md", "jsonpath")), "device-info", nic)
+	r.prints(manual.Code(r.t, "guides/dpdk.md", "grep PCIDEVICE_"), "PCIDEVICE_INTEL_COM_DPDK="+nic)
+	has(r.t, r.run(manual.Code(r.t, "guides/dpdk.md", "jsonpath")), "device-info", nic)
 	r.healthy("testpmd")
 	r.deletePods()
 	r.vm.on(driverctl + fmt.Sprintf("driverctl set-override %s igb; /usr/bin/ip link set $(ls /sys/bus/pci/devices/%[1]s/net) name %s up", nic, lab.PF))

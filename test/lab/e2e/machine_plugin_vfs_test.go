@@ -64,7 +64,7 @@ func (r *pluginRig) wantVLAN(vlan string, count int) {
 // checksAnUntaggedNetwork starts with VFs that an earlier pod has left on a VLAN. Only the guide's "vlan": 0 takes
 // them off it.
 func (r *pluginRig) checksAnUntaggedNetwork() {
-	has(r.t, manual.Prose(r.t, "guides/dra.md", "Use the SR-IOV device plugin"), `"vlan": 0`)
+	has(r.t, manual.Prose(r.t, "guides/sriov.md", "Use the SR-IOV device plugin"), `"vlan": 0`)
 	setVLAN := func(vlan string) {
 		r.vm.on("for vf in 0 1; do /usr/bin/ip link set " + lab.PF + " vf $vf vlan " + vlan + "; done")
 	}

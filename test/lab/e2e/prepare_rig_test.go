@@ -106,6 +106,7 @@ type server struct {
 	t       *testing.T
 	manager manager
 	system  *lab.System
+	storage bool // whether it has the storage NIC eth2
 	pods    []*sitePod
 	tags    map[string][]int // the VLANs on which each pod's MAC address must be seen
 }
@@ -175,16 +176,26 @@ func (s *server) run(script string) string {
 func (s *server) boot() {
 	s.t.Helper()
 	s.in(s.router, "ip link add server up master lan type veth peer name eth1 address "+serverMAC+" netns "+s.node.PID)
+	if s.storage {
+		s.plugStorageNIC()
+	}
 	s.capture()
 	succeeds(s.t, s.system.Boot(s.ctx()))
 	s.step("booted")
+}
+
+// plugStorageNIC connects eth2 to a storage server, which the router plays.
+func (s *server) plugStorageNIC() {
+	s.t.Helper()
+	s.storage = true
+	s.in(s.router, "ip link add san mtu 9000 up type veth peer name eth2 mtu 1500 netns "+s.node.PID+"; ip address add 192.168.80.1/24 dev san")
 }
 
 func (s *server) powerOff() {
 	s.t.Helper()
 	s.drain()
 	succeeds(s.t, s.system.PowerOff(s.ctx()))
-	s.in(s.node.Namespaces, "ip link delete eth1; if test -e /sys/class/net/br1; then ip link delete br1; fi")
+	s.in(s.node.Namespaces, "for link in eth1 eth2 br1; do if test -e /sys/class/net/$link; then ip link delete $link; fi; done")
 }
 
 func (s *server) reboot() {

@@ -7,24 +7,29 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
 	"github.com/weftnet/weft/test/lab"
 	"github.com/weftnet/weft/test/manual"
 )
 
-// The recipes of the guides on pod networks, storage and overlays work as written.
+// The recipes of the guides on pod networks, addresses, Services, storage and overlays work as written.
 func TestRecipes(t *testing.T) {
 	needs(t, twoNodes)
 	r := newManualRig(t, "eth1")
 	r.run(installChart + "operator.replicas=1")
 	r.paste(manual.Section(t, "guides/pod-networks.md", "Define a network"))
+	r.addLAN(newOutside(t), "eth2", "10.18.1.1")
 	r.addressRecipes()
 	r.linkRecipes()
+	r.deletionRecipe()
+	r.separateNetworksRecipe()
+	r.fullRangeRecipe()
+	r.migrationNetworkRecipe()
 	r.overlayRecipe()
 	r.cloudRecipe()
 	r.storageRecipes()
+	r.serviceRecipes()
 }
 
 // networkWorks is the verdict of weft check network.
@@ -57,11 +62,11 @@ func (r *manualRig) onEachNode(script string) {
 // pastedNetworks returns the networks annotation in the first block of a section.
 func (r *manualRig) pastedNetworks(section manual.Part, replace ...string) string {
 	r.t.Helper()
-	var meta metav1.ObjectMeta
-	if err := yaml.UnmarshalStrict([]byte(section.Replace(replace...).Blocks[0].Text), &meta); err != nil {
+	var pod corev1.Pod
+	if err := yaml.UnmarshalStrict([]byte(section.Replace(replace...).Blocks[0].Text), &pod); err != nil {
 		r.t.Fatal(err)
 	}
-	return meta.Annotations[networksAnnotation]
+	return pod.Annotations[networksAnnotation]
 }
 
 // startOnSecondNode runs a pod on the node that the rig's other pods are not on.
@@ -72,8 +77,7 @@ func (r *manualRig) startOnSecondNode(name, networks string) *corev1.Pod {
 }
 
 func (r *manualRig) addressRecipes() {
-	r.startOnSecondNode("fixed", r.pastedNetworks(manual.Section(r.t, "guides/pod-networks.md", "Give a pod a fixed address")))
-	r.prints("kubectl exec fixed -- ip address show net1", "link/ether 02:00:00:00:0c:c8 …\ninet 10.12.0.200/24 …")
+	has(r.t, r.paste(manual.Section(r.t, "guides/pod-networks.md", "Give a pod a static IP")), "link/ether 02:00:00:00:0c:c8 ", "inet 10.12.0.200/24 ")
 
 	other := *r.rig
 	other.ns = lab.Namespace(r.t)
@@ -90,16 +94,15 @@ func (r *manualRig) addressRecipes() {
 }
 
 func (r *manualRig) linkRecipes() {
-	r.shell("ip link add eth2 type veth peer name eth2-switch && ip link set eth2-switch up")
-	defer r.shell("ip link delete eth2-switch")
-	r.paste(manual.Section(r.t, "guides/pod-networks.md", "Route other subnets through the network"))
-	r.paste(manual.Section(r.t, "guides/pod-networks.md", "An interface without an address"))
-	r.paste(manual.Section(r.t, "guides/pod-networks.md", "Set sysctls, the MTU or a bandwidth limit"))
-	r.paste(manual.Section(r.t, "guides/pod-networks.md", "Give a pod a whole NIC"))
+	has(r.t, r.paste(manual.Section(r.t, "guides/pod-networks.md", "Route other subnets through the network")), "172.20.0.0/16 via")
+	has(r.t, r.paste(manual.Section(r.t, "guides/pod-networks.md", "An interface without an address")), ",UP")
+	has(r.t, r.paste(manual.Section(r.t, "guides/pod-networks.md", "Set sysctls, the MTU or a bandwidth limit")), "\n0\n")
+	has(r.t, r.paste(manual.Section(r.t, "guides/pod-networks.md", "Give a pod a whole NIC by passthrough")), "inet 10.18.0.")
+	r.run("kubectl delete pod routed raw tuned whole --now")
 	r.create("links", "routed,raw,tuned,whole", withNetAdmin)
 	pod := r.running("links")
 	r.prints("kubectl exec links -- ip route", "172.20.0.0/16 via 10.16.0.1 dev net1 …\n172.21.0.0/16 via 10.16.0.2 dev net1 …\ndefault via … dev eth0 …")
-	r.prints("kubectl exec links -- cat /sys/class/net/net3/mtu /proc/sys/net/ipv6/conf/net3/accept_ra", "1400\n0")
+	r.prints("kubectl exec links -- cat /sys/class/net/net3/mtu /proc/sys/net/ipv6/conf/net3/autoconf /proc/sys/net/ipv4/ip_forward", "1400\n0\n1")
 	r.address(pod, "net4", "10.18.0.")
 
 	if got := r.links(pod)["net2"].global(); len(got) > 0 {
@@ -112,6 +115,38 @@ func (r *manualRig) linkRecipes() {
 	}
 	r.remove("links", "peer")
 	r.wait("eth2 to return to the node", func() error { return netns(r.node.PID()).try(r.t.Context(), "ip link show eth2") })
+	r.onEachNode("ip link set eth2 up")
+}
+
+// deletionRecipe deletes the NAD too early, while two pods have a connection on it.
+func (r *manualRig) deletionRecipe() {
+	r.crossesNodes("extra", "net1", "10.12.0.", "1500")
+	far := r.address(r.get("far"), "net1", "10.12.0.")
+	r.exec("far", "sh", "-c", "nc -ll -p 7 -e cat </dev/null >/dev/null 2>&1 &")
+	r.prints("kubectl exec far -- netstat -ltn", "…:7 …")
+	r.exec("near", "sh", "-c", "echo before >/tmp/sent; (tail -f /tmp/sent | nc "+far+" 7 >/tmp/echoed) </dev/null >/dev/null 2>&1 &")
+	r.prints("kubectl exec near -- cat /tmp/echoed", "before")
+
+	steps := manual.Section(r.t, "guides/pod-networks.md", "Delete a network").Replace("default", r.ns).Blocks
+	has(r.t, r.run(steps[0].Text), "near", "far")
+	r.run(steps[1].Text)
+	r.create("late", "extra")
+	r.event("late", "does not exist")
+	r.exec("near", "sh", "-c", "echo after >>/tmp/sent")
+	r.prints("kubectl exec near -- cat /tmp/echoed", "before\nafter")
+	r.remove("near", "far")
+	r.waitForNone("addressleases")
+
+	r.pipe(manual.Code(r.t, "guides/pod-networks.md", "{name: extra}"), "kubectl apply -f -")
+	r.running("late")
+	r.remove("late")
+}
+
+// migrationNetworkRecipe omits the last step, which needs KubeVirt.
+func (r *manualRig) migrationNetworkRecipe() {
+	steps := manual.Section(r.t, "guides/kubevirt.md", "A dedicated migration network").Replace("kubevirt", r.ns)
+	r.pipe(steps.Blocks[0].Text, "kubectl apply --warnings-as-errors -f -")
+	has(r.t, r.run(steps.Blocks[1].Text), networkWorks)
 }
 
 // crossesNodes starts the pods near and far on two nodes, and sends a packet that fills the MTU between them.
@@ -124,20 +159,11 @@ func (r *manualRig) crossesNodes(networks, link, subnet, mtu string) {
 	r.run("kubectl exec near -- ping -c1 -W5 -s $((" + mtu + "-28)) " + far)
 }
 
-func (r *manualRig) overlayRecipe() {
-	nodes := r.cp.Nodes()
-	defer r.onEachNode("ip link delete vx-overlay; ip link delete br-overlay")
-	out := r.paste(manual.Section(r.t, "guides/overlay.md", "Build a private network with VXLAN"), "192.168.1.10", nodes[0].Address, "192.168.1.11", nodes[1].Address)
-	has(r.t, out, networkWorks)
-	r.crossesNodes("overlay", "net1", "10.90.0.", "1450")
-	r.remove("near", "far")
-}
-
 // cloudRecipe uses macvlan, because the host's kernel may lack ipvlan.
 func (r *manualRig) cloudRecipe() {
-	r.lints(manual.Section(r.t, "guides/overlay.md", "Use addresses that the cloud assigned").Blocks[0].Text)
+	r.lints(manual.Section(r.t, "platforms/clouds.md", "Use addresses that the cloud assigned").Blocks[0].Text)
 	nodes := r.cp.Nodes()
-	out := r.paste(manual.Section(r.t, "guides/overlay.md", "Use addresses that the cloud assigned"), "ipvlan", "macvlan", "node-1", nodes[0].Name, "node-2", nodes[1].Name)
+	out := r.paste(manual.Section(r.t, "platforms/clouds.md", "Use addresses that the cloud assigned"), "ipvlan", "macvlan", "node-1", nodes[0].Name, "node-2", nodes[1].Name)
 	has(r.t, out, networkWorks)
 	r.crossesNodes("cloud", "net1", "10.0.8.", "1500")
 	r.prints("kubectl exec near -- ip -4 address show net1 | grep -E 'inet 10.0.8.(1[6-9]|2[0-9]|3[01])/'", "inet …")
@@ -148,33 +174,4 @@ func (r *manualRig) cloudRecipe() {
 func (r *manualRig) lints(manifest string) {
 	r.t.Helper()
 	has(r.t, r.run("weft lint -f - <<'END'\n"+manifest+"END"), "0 faults, 0 warnings")
-}
-
-// storageRecipes requests the network as Longhorn does. The lab has neither Longhorn, Rook nor sriov-cni.
-func (r *manualRig) storageRecipes() {
-	setSwitchMTU := func(mtu string) {
-		for _, node := range r.cp.Nodes() {
-			if err := r.cp.Script(r.ctx(), "ip link set data-"+node.Name+" mtu "+mtu); err != nil {
-				r.t.Error(err)
-			}
-		}
-	}
-	setSwitchMTU("9000")
-	defer setSwitchMTU("1500")
-	defer r.onEachNode("ip link delete san-node || true; ip link set eth1 mtu 1500; sysctl -w net.ipv4.conf.eth1.arp_ignore=0")
-	has(r.t, r.paste(manual.Section(r.t, "guides/storage.md", "Create the network"), "default", r.ns), networkWorks)
-	r.crossesNodes(`[{"namespace": "`+r.ns+`", "name": "san", "interface": "lhnet1"}]`, "lhnet1", "192.168.80.", "9000")
-	near := r.get("near")
-	if status := r.status(near); len(status) != 2 || status[1].Name != r.ns+"/san" {
-		r.t.Errorf("network-status is %+v; Longhorn looks for %s/san", status, r.ns)
-	}
-
-	for i, node := range r.cp.Nodes() {
-		address := []string{"192.168.80.10", "192.168.80.11"}[i]
-		netns(node.PID()).run(r.t, manual.Section(r.t, "guides/storage.md", "Let the nodes use the network").Replace("192.168.80.10", address).Blocks[0].Text)
-	}
-	r.onEachNode("busybox ping -c1 -W5 -s 8972 " + r.address(near, "lhnet1", "192.168.80."))
-	r.remove("near", "far")
-
-	r.lints(manual.Section(r.t, "guides/storage.md", "Jumbo frames").Blocks[0].Text)
 }

@@ -137,10 +137,10 @@ func (r *troubleRig) smallMTU() {
 	r.wait("large packets", func() error { return r.routerPings(jumbo) })
 }
 
-// tuning returns the page's entry for that plugin.
+// tuning returns that plugin's entry in the recipe to which the page links.
 func (r *troubleRig) tuning() string {
 	r.t.Helper()
-	return r.shown(`(?s)\{"type": "tuning".*?\}\}`)[0]
+	return regexp.MustCompile(`(?s)\{"type": "tuning".*?\}\}`).FindString(manual.Code(r.t, "guides/pod-networks.md", "{name: tuned}"))
 }
 
 // noForwarding sends a client's packets through the pod to an address behind the router.
@@ -185,7 +185,7 @@ func (r *troubleRig) sourceFromSLAAC() {
 	}
 
 	r.remove("web")
-	r.pipe(manual.Code(r.t, "operations/troubleshooting.md", "kind: NetworkAttachmentDefinition"), "kubectl apply -f -")
+	r.pipe(manual.Code(r.t, "guides/pod-networks.md", "{name: tuned}"), "kubectl apply -f -")
 	r.create("web", "tuned", withGracePeriod)
 	has(r.t, r.inNetwork(r.running("web"), "cat", "/proc/sys/net/ipv4/ip_forward", "/proc/sys/net/ipv6/conf/net1/autoconf"), "1\n0\n")
 }

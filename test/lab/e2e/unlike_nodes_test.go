@@ -16,7 +16,7 @@ import (
 	"github.com/weftnet/weft/test/manual"
 )
 
-// This follows docs/guides/services.md on two nodes whose data links have different names.
+// This follows docs/guides/placement.md on two nodes whose data links have different names.
 func TestUnlikeNodes(t *testing.T) {
 	needs(t, twoNodes)
 	r := newIPAMRig(t)
@@ -25,7 +25,7 @@ func TestUnlikeNodes(t *testing.T) {
 	r.renameLink(nodes[0], "data", "ens1f0")
 	r.renameLink(nodes[1], "data", "enp3s0f1")
 	// The API server reaches the webhook through the kube-proxy of the operator's node.
-	r.helm("upgrade", "--reuse-values", "--set=operator.enabled=true,operator.webhook.enabled=true", `--set=operator.nodeSelector.kubernetes\.io/hostname=`+nodes[0].Name)
+	r.helm("upgrade", "--reuse-values", "--set=operator.enabled=true,operator.webhook.enabled=true,ipam.enabled=true,services.enabled=true", `--set=operator.nodeSelector.kubernetes\.io/hostname=`+nodes[0].Name)
 	webhook, err := r.cp.Kubectl(t.Context(), "", "get", "service/weft-operator", "--namespace="+agentNamespace, "--output=jsonpath={.spec.clusterIP}")
 	if err == nil {
 		err = r.cp.Script(t.Context(), fmt.Sprintf("ip route replace %s via %s", webhook, nodes[0].Address))
@@ -35,7 +35,12 @@ func TestUnlikeNodes(t *testing.T) {
 	}
 	unbound := func(p *corev1.Pod) { p.Spec.NodeName = "" }
 	onSecond := func(p *corev1.Pod) { p.Spec.NodeSelector = map[string]string{corev1.LabelHostname: nodes[1].Name} }
-	r.follow(manual.Section(t, "guides/services.md", "Example"))
+	r.follow(manual.Section(t, "guides/placement.md", "Schedule pods where their networks are"))
+	r.follow(manual.Section(t, "guides/placement.md", "Choose the host link per node"))
+	_, workloads, _ := strings.Cut(manual.Code(t, "guides/services.md", "kind: StatefulSet"), "---\n")
+	r.pullBusybox()
+	lab.Apply(t, replaced(t, workloads, "      containers:", "      terminationGracePeriodSeconds: 1\n      containers:"), "--namespace="+r.ns)
+	r.kubectl("rollout", "status", "statefulset/db", "--timeout="+r.timeout.String())
 	label := "host-link.weftnet.github.io/" + r.ns + ".apps"
 	r.labelled(label+"=true", nodes[0].Name+" "+nodes[1].Name)
 

@@ -1,8 +1,8 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Command sriovcni stands in for sriov-cni on a VM node of the lab. It applies the keys vlan, trust and spoofchk, and
-// leaves the link and IPAM to host-device.
+// Command sriovcni stands in for sriov-cni on a VM node of the lab. It applies the keys vlan, trust and spoofchk
+// and a requested MAC address, and leaves the link and IPAM to host-device.
 //
 // Like the real plugin, it neither sets nor resets what the NAD omits. See ApplyVFConfig and ResetVFConfig in
 // https://github.com/k8snetworkplumbingwg/sriov-cni/blob/v2.10.0/pkg/sriov/sriov.go
@@ -35,6 +35,7 @@ type settings struct {
 	DeviceID        string
 	VLAN            *int
 	Trust, SpoofChk string
+	RuntimeConfig   struct{ MAC string }
 }
 
 // savedFile holds the settings that DEL restores.
@@ -107,6 +108,10 @@ func (s settings) apply() (before settings, _ error) {
 		before.SpoofChk = word[vf.SpoofChk]
 		changes = append(changes, "spoofchk", s.SpoofChk)
 	}
+	if s.RuntimeConfig.MAC != "" {
+		before.RuntimeConfig.MAC = vf.Address
+		changes = append(changes, "mac", s.RuntimeConfig.MAC)
+	}
 	if len(changes) > 0 {
 		_, err = ip(append([]string{"link", "set", "dev", pf, "vf", strconv.Itoa(vf.ID)}, changes...)...)
 	}
@@ -130,6 +135,7 @@ func ip(args ...string) ([]byte, error) {
 type vfInfo struct {
 	ID              int                   `json:"vf"`
 	VLANs           [1]struct{ VLAN int } `json:"vlan_list"`
+	Address         string
 	Trust, SpoofChk bool
 }
 

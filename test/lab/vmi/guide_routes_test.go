@@ -5,8 +5,10 @@ package vmi_test
 
 import (
 	"fmt"
-	"regexp"
+	"slices"
 	"strings"
+
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/weftnet/weft/test/lab"
 	"github.com/weftnet/weft/test/manual"
@@ -23,31 +25,30 @@ while test $# -gt 1; do /usr/bin/ip route replace $1 via $2 dev $interface; shif
 
 // reachesOtherSubnets follows that section of the guide, for a VM with the pod network and for one without.
 func (r *guideRig) reachesOtherSubnets() {
-	section := manual.Prose(r.t, "guides/kubevirt.md", "Reach other subnets")
-	routes := regexp.MustCompile(`"routes": \[.*?]`).FindAllString(section, -1)
-	if len(routes) != 2 {
-		r.t.Fatalf("the section has the routes %q, want two", routes)
-	}
 	check(r.t, lab.Cluster(r.t).Script(r.t.Context(), "ip address add "+farClient+" dev lo"))
 	if r.answersFarClient() == nil {
 		r.t.Fatal("the guest answers the client without a route")
 	}
 
-	r.restartWithRoutes(routes[0], "")
+	r.restartWith(manual.Code(r.t, "guides/kubevirt.md", "198.51.100.0/24"), "")
 	check(r.t, r.answersFarClient())
 	r.script(r.data.guest, "ip route show default | grep 'dev pod'")
 
 	r.withoutPodNetwork = true
-	r.restartWithRoutes(routes[1], "/name: default/d")
+	nameServer := strings.ReplaceAll("\n"+manual.Code(r.t, "guides/kubevirt.md", "dnsPolicy"), "\n", `\n      `)
+	r.restartWith(manual.Code(r.t, "guides/kubevirt.md", "0.0.0.0/0"), "/name: default/d; s/networks:/"+nameServer+"&/")
+	if spec := r.launcher.Pod.Spec; spec.DNSPolicy != corev1.DNSNone || !slices.Equal(spec.DNSConfig.Nameservers, []string{guideRouter}) {
+		r.t.Errorf("the launcher has the DNS settings %s %v, want only the router", spec.DNSPolicy, spec.DNSConfig)
+	}
 	check(r.t, r.answersFarClient())
 	r.script(r.data.guest, "ip route show default | grep 'via "+guideRouter+" dev eth0'")
 }
 
-// restartWithRoutes adds routes to the example's ipam, and makes a further edit with sed.
-func (r *guideRig) restartWithRoutes(routes, edit string) {
+// restartWith replaces the example's ipam, and makes a further edit with sed.
+func (r *guideRig) restartWith(ipam, edit string) {
 	r.t.Helper()
-	out := r.run(fmt.Sprintf(`sed 's|"sticky": true,|& "gateway": "%s", %s,|; %s' examples/cluster/vm.yaml >routed.yaml
-		weft lint -f routed.yaml; kubectl apply -f routed.yaml`, guideRouter, routes, edit))
+	out := r.run(fmt.Sprintf(`sed '/"range"/d; s|"ipam".*|%s}|; %s' examples/cluster/vm.yaml >routed.yaml
+		weft lint -f routed.yaml; kubectl apply -f routed.yaml`, strings.ReplaceAll(ipam, "\n", ""), edit))
 	if !strings.Contains(out, "0 faults, 0 warnings") {
 		r.t.Errorf("want no finding, got:\n%s", out)
 	}

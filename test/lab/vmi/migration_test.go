@@ -190,15 +190,21 @@ func (r *migrationRig) finishMigration(migration string, target *sandbox, nics .
 	r.flows("after the migration", nics...)
 }
 
-// addOther attaches a plain pod to a network, ends the pod, and returns the error of its ADD.
-func (r *migrationRig) addOther(network string) error {
+// newOther creates a plain pod on the first node, without attaching it.
+func (r *migrationRig) newOther(network string) *sandbox {
 	r.t.Helper()
 	pod, err := r.pods.Create(r.t.Context(), &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{GenerateName: "other-", Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": network}},
 		Spec:       corev1.PodSpec{NodeName: r.nodes[0].Name, Containers: []corev1.Container{{Name: "main", Image: "none"}}},
 	}, metav1.CreateOptions{})
 	check(r.t, err)
-	other := r.newSandbox(r.nodes[0], pod)
+	return r.newSandbox(r.nodes[0], pod)
+}
+
+// addOther attaches a plain pod to a network, ends the pod, and returns the error of its ADD.
+func (r *migrationRig) addOther(network string) error {
+	r.t.Helper()
+	other := r.newOther(network)
 	defer r.end(other, corev1.PodSucceeded)
 	return other.node.Add(r.t.Context(), other.Sandbox)
 }
