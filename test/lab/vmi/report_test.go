@@ -52,7 +52,7 @@ func besideKubeVirt(t *testing.T, namespace string, p *guest.Pod, g *guest.Guest
 		waitKubectl(t, name+` +10.244.0.9 +default=10.244.0.9,red=192.0.2.7 +connected +True +True`, "", documented(manual.Command(t, "guides/kubevirt.md", "kubectl get vminr"))...)
 		t.Log("\n" + kubectl(t, "", "get", "vminr", ns))
 		written := kubectl(t, "", "get", "vminr", name, ns, "-o=jsonpath={.metadata.resourceVersion}")
-		for _, args := range [][]string{documented(manual.Command(t, "guides/kubevirt.md", "weft get vmis")), documented(manual.Command(t, "guides/kubevirt.md", "weft explain vmi"))} {
+		for _, args := range [][]string{documented(manual.Command(t, "guides/kubevirt.md", "weft get vmis")), documented(manual.Command(t, "guides/kubevirt.md", "weft explain vmi default/"))} {
 			out, err := weft(t, append(args, "--kubeconfig="+lab.Cluster(t).Kubeconfig)...)
 			// explain exits with 1, because the guest does not use the pod's address on red.
 			if conflict := args[0] == "explain"; (err != nil) != conflict || !strings.Contains(out, "the guest uses 10.0.16.15 on red, but the pod was assigned 192.0.2.7") {
