@@ -34,10 +34,10 @@ func TestGuides(t *testing.T) {
 func (r *manualRig) debugLogging() {
 	r.paste(manual.Section(r.t, "operations/running.md", "Debug logging"))
 	r.run("kubectl -n kube-system rollout status daemonset/weft-agent")
-	r.create("logged", "extra")
-	r.running("logged")
+	r.create("logged", "misspelt")
+	r.kubeletEvent("logged", "misspelt")
 	has(r.t, r.run("kubectl -n kube-system logs -l app.kubernetes.io/component=agent --tail=-1"), "DEBUG")
-	has(r.t, r.shell("cat /var/log/weft-cni.log"), "logged")
+	has(r.t, r.shell("cat /var/log/weft-cni.log"), "misspelt")
 	r.remove("logged")
 }
 
