@@ -159,7 +159,9 @@ func (c *cluster) setPhase(pod *corev1.Pod, phase corev1.PodPhase) {
 func (c *cluster) runVMI() {
 	c.t.Helper()
 	c.await(vmis, name, "status.phase", "Scheduled")
-	c.patch(c.handler, vmis, `{"status":{"phase":"Running","selinuxContext":"none","migrationTransport":"Unix"}}`)
+	// Without the timestamp, virt-controller takes each restart for a failed start, and backs off.
+	c.patch(c.handler, vmis, fmt.Sprintf(`{"status":{"phase":"Running","selinuxContext":"none","migrationTransport":"Unix",
+		"phaseTransitionTimestamps":[{"phase":"Running","phaseTransitionTimestamp":%q}]}}`, time.Now().Format(time.RFC3339)))
 }
 
 // deleteVM deletes the VM and what the garbage collector would delete with it.
