@@ -13,8 +13,8 @@ import (
 	"github.com/weftnet/weft/test/manual"
 )
 
-// schemalessCRD takes a kind, its plural and its group.
-const schemalessCRD = `---
+// clusterScopedCRD takes a kind, its plural and its group.
+const clusterScopedCRD = `---
 {apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: %[2]s.%[3]s},
  spec: {group: %[3]s, scope: Cluster, names: {kind: %[1]s, plural: %[2]s}, versions: [{name: v1, served: true, storage: true,
   schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}]}}
@@ -49,8 +49,8 @@ func TestPlatformPages(t *testing.T) {
 		t.Cleanup(func() { run("kubectl delete --ignore-not-found" + input) })
 		run("kubectl create" + input)
 	}
-	create(fmt.Sprintf(schemalessCRD, "IPPool", "ippools", "crd.projectcalico.org") +
-		fmt.Sprintf(schemalessCRD, "Installation", "installations", "operator.tigera.io"))
+	create(fmt.Sprintf(clusterScopedCRD, "IPPool", "ippools", "crd.projectcalico.org") +
+		fmt.Sprintf(clusterScopedCRD, "Installation", "installations", "operator.tigera.io"))
 	run("kubectl wait crd --all --for=condition=Established")
 	create(platformObjects)
 
