@@ -111,15 +111,19 @@ func (r *pluginRig) bondedVFs(offered [][]string) {
 	}
 
 	active := manual.Code(r.t, "guides/sriov.md", "/proc/net/bonding")
-	r.prints(active, "Currently Active Slave: net1")
+	r.prints(active, "Currently Active Slave: net…")
+	first, backup := "net1", "net2"
+	if strings.Contains(r.run(active), backup) { // it had a carrier earlier
+		first, backup = backup, first
+	}
 	r.exec("bonded", "sh", "-c", "nc -ll -p 7 -e cat </dev/null >/dev/null 2>&1 &")
 	r.prints("kubectl exec sriov-pod -- sh -c 'echo hello | nc "+address+" 7'", "hello")
 	r.exec("sriov-pod", "sh", "-c", "echo before >/tmp/sent; (tail -f /tmp/sent | nc "+address+" 7 >/tmp/echoed) </dev/null >/dev/null 2>&1 &")
 	r.prints("kubectl exec sriov-pod -- cat /tmp/echoed", "before")
 	r.vm.on(`for ns in /run/netns/*; do
-		if nsenter -n$ns /usr/bin/ip link show bond0; then nsenter -n$ns /usr/bin/ip link set net1 down; fi
+		if nsenter -n$ns /usr/bin/ip link show bond0; then nsenter -n$ns /usr/bin/ip link set ` + first + ` down; fi
 	done`)
-	r.prints(active, "Currently Active Slave: net2")
+	r.prints(active, "Currently Active Slave: "+backup)
 	r.keepsDeviceInfo("bonded", offered)
 	r.exec("sriov-pod", "sh", "-c", "echo after >>/tmp/sent")
 	r.prints("kubectl exec sriov-pod -- cat /tmp/echoed", "before\nafter")
