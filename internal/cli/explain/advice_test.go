@@ -40,10 +40,10 @@ func TestCheckNetworkIsSuggestedWhereProbesCanStart(t *testing.T) {
 		want           bool
 	}{
 		"macvlan":           {`"type":"macvlan"`, "", link, true},
-		"a VF":              {`"type":"sriov"`, vf, link, true},
-		"a VF on vfio-pci":  {`"type":"sriov"`, vf, netstatus.Entry{MAC: link.MAC}, false},
+		"an allocated NIC":  {`"type":"host-device"`, vf, link, true},
+		"a VF on vfio-pci":  {`"type":"sriov"`, vf, link, false},
 		"a NIC on vfio-pci": {`"type":"host-device"`, vf, netstatus.Entry{}, false},
-		"a VF from a claim": {`"type":"sriov"`, "example.com/claimed", link, false},
+		"a claimed NIC":     {`"type":"host-device"`, "example.com/claimed", link, false},
 		"a bond":            {`"type":"bond","linksInContainer":true`, "", link, false},
 		"a VLAN on net1":    {`"type":"vlan","linkInContainer":true`, "", link, false},
 		"a whole NIC":       {`"type":"host-device"`, "", link, false},

@@ -106,8 +106,8 @@ func (r *pluginRig) bondedVFs(offered [][]string) {
 		r.t.Errorf("the bond has the VFs %v, want one from each of %v", devices, offered)
 	}
 	r.healthy("sriov-pod", "bonded")
-	if out := r.run("weft explain pod bonded"); strings.Contains(out, "check network "+r.ns+"/bond") || !strings.Contains(out, "check network "+r.ns+"/port-a") {
-		r.t.Errorf("want check network for the bond's ports only, got:\n%s", out)
+	if out := r.run("weft explain pod bonded"); strings.Contains(out, "check network "+r.ns+"/bond") {
+		r.t.Errorf("want no check network for the bond, got:\n%s", out)
 	}
 
 	active := manual.Code(r.t, "guides/sriov.md", "/proc/net/bonding")

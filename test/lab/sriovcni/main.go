@@ -12,6 +12,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -60,8 +61,14 @@ func add(args *skel.CmdArgs) error {
 	if err != nil {
 		return err
 	}
-	if current, ok := result.(*types100.Result); ok && !onVFIO(wanted.DeviceID) {
-		current.Interfaces[0].Mtu = 1500 // of the lab's VFs; unlike host-device, the real plugin reports it
+	if current, ok := result.(*types100.Result); ok {
+		// Unlike host-device, the real CmdAdd reports an MTU and a MAC address, also for a VF on vfio-pci.
+		_, vf, err := findVF(wanted.DeviceID)
+		if err != nil {
+			return err
+		}
+		current.Interfaces[0].Mtu = 1500 // of the lab's PF
+		current.Interfaces[0].Mac = cmp.Or(current.Interfaces[0].Mac, vf.Address)
 	}
 	return result.Print()
 }
