@@ -241,7 +241,8 @@ func (ri *rig) settled(tb testing.TB, r *Reporter) {
 	eventually.True(tb, "every address to be written", func() bool {
 		for i := range ri.n {
 			if r.cfg.Mode == Report {
-				if cachedReport(r, i).Status.Addresses != "default=10.0.0.5" {
+				// A trunk NIC has only a link-local address.
+				if strings.TrimSuffix(cachedReport(r, i).Status.Addresses, ",data=fe80::2") != "default=10.0.0.5" {
 					return false
 				}
 			} else if vmi := r.get("ns/" + vmName(i)); vmi == nil || len(vmi.Status.Interfaces) != 1 || vmi.Status.Interfaces[0].IP != "10.0.0.5" {
