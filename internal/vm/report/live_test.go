@@ -238,11 +238,14 @@ func (ri *rig) readSince(tb testing.TB, r *Reporter, at time.Time) {
 // settled waits until every VMI's status, or its report, has the guest's address.
 func (ri *rig) settled(tb testing.TB, r *Reporter) {
 	tb.Helper()
+	want := "default=10.0.0.5"
+	if os.Getenv(trunkVariable) != "" {
+		want += ",data=fe80::2"
+	}
 	eventually.True(tb, "every address to be written", func() bool {
 		for i := range ri.n {
 			if r.cfg.Mode == Report {
-				// A trunk NIC has only a link-local address.
-				if strings.TrimSuffix(cachedReport(r, i).Status.Addresses, ",data=fe80::2") != "default=10.0.0.5" {
+				if cachedReport(r, i).Status.Addresses != want {
 					return false
 				}
 			} else if vmi := r.get("ns/" + vmName(i)); vmi == nil || len(vmi.Status.Interfaces) != 1 || vmi.Status.Interfaces[0].IP != "10.0.0.5" {
