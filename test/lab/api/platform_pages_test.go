@@ -5,20 +5,12 @@ package api_test
 
 import (
 	"context"
-	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/weftnet/weft/test/lab"
 	"github.com/weftnet/weft/test/manual"
 )
-
-// clusterScopedCRD takes a kind, its plural and its group.
-const clusterScopedCRD = `---
-{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: %[2]s.%[3]s},
- spec: {group: %[3]s, scope: Cluster, names: {kind: %[1]s, plural: %[2]s}, versions: [{name: v1, served: true, storage: true,
-  schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}]}}
-`
 
 // platformObjects imitate the fields of Cilium's, Calico's and k3s' objects that the pages use.
 const platformObjects = `---
@@ -49,8 +41,8 @@ func TestPlatformPages(t *testing.T) {
 		t.Cleanup(func() { run("kubectl delete --ignore-not-found" + input) })
 		run("kubectl create" + input)
 	}
-	create(fmt.Sprintf(clusterScopedCRD, "IPPool", "ippools", "crd.projectcalico.org") +
-		fmt.Sprintf(clusterScopedCRD, "Installation", "installations", "operator.tigera.io"))
+	create(schemalessCRD("crd.projectcalico.org/v1", "IPPool", "Cluster") +
+		schemalessCRD("operator.tigera.io/v1", "Installation", "Cluster"))
 	run("kubectl wait crd --all --for=condition=Established")
 	create(platformObjects)
 

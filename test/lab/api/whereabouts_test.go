@@ -180,23 +180,14 @@ func (r *takeoverRig) wantLeases(pods ...string) {
 	}
 }
 
-// schemalessCRD stands in for a CRD of whereabouts, whose source only make e2e-full downloads.
-func schemalessCRD(kind string) string {
-	return fmt.Sprintf(`---
-apiVersion: apiextensions.k8s.io/v1
-kind: CustomResourceDefinition
-metadata: {name: %[2]ss.whereabouts.cni.cncf.io}
-spec:
-  group: whereabouts.cni.cncf.io
-  scope: Namespaced
-  names: {kind: %[1]s, plural: %[2]ss}
-  versions: [{name: v1alpha1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}]
-`, kind, strings.ToLower(kind))
+// whereaboutsCRD stands in for a CRD of whereabouts, whose source only make e2e-full downloads.
+func whereaboutsCRD(kind string) string {
+	return schemalessCRD("whereabouts.cni.cncf.io/v1alpha1", kind, "Namespaced")
 }
 
 // Wherever an import or export is interrupted, at most one allocator runs, and it knows every address.
 func TestWhereaboutsInterrupted(t *testing.T) {
-	r := newTakeoverRig(t, schemalessCRD("IPPool")+schemalessCRD("OverlappingRangeIPReservation"))
+	r := newTakeoverRig(t, whereaboutsCRD("IPPool")+whereaboutsCRD("OverlappingRangeIPReservation"))
 	r.kubectl(r.pod("a")+r.pod("c")+
 		takeoverNAD("lan", `{"type":"macvlan","ipam":{"type":"whereabouts","range":"10.71.0.1-10.71.0.99/24"}}`)+
 		takeoverNAD("native", `{"type":"macvlan","ipam":{"type":"weft-ipam","range":"10.71.0.100-10.71.0.200/24"}}`)+
@@ -266,7 +257,7 @@ spec: {range: 10.71.0.0/24, allocations: {"1": {id: a, podref: %s/a}, "2": {id: 
 
 // An import in a cluster without whereabouts stops one that is installed later.
 func TestWhereaboutsInstalledLater(t *testing.T) {
-	crd := schemalessCRD("IPPool")
+	crd := whereaboutsCRD("IPPool")
 	r := newTakeoverRig(t, crd)
 	r.kubectl(crd, "delete", "-f", "-")
 	if !r.gateOpen() {

@@ -116,17 +116,13 @@ func (r *pluginRig) bondedVFs(offered [][]string) {
 	if strings.Contains(r.run(active), backup) { // it had a carrier earlier
 		first, backup = backup, first
 	}
-	r.exec("bonded", "sh", "-c", "nc -ll -p 7 -e cat </dev/null >/dev/null 2>&1 &")
-	r.prints("kubectl exec sriov-pod -- sh -c 'echo hello | nc "+address+" 7'", "hello")
-	r.exec("sriov-pod", "sh", "-c", "echo before >/tmp/sent; (tail -f /tmp/sent | nc "+address+" 7 >/tmp/echoed) </dev/null >/dev/null 2>&1 &")
-	r.prints("kubectl exec sriov-pod -- cat /tmp/echoed", "before")
+	stillOpen := r.openEcho("sriov-pod", "bonded", address)
 	r.vm.on(`for ns in /run/netns/*; do
 		if nsenter -n$ns /usr/bin/ip link show bond0; then nsenter -n$ns /usr/bin/ip link set ` + first + ` down; fi
 	done`)
 	r.prints(active, "Currently Active Slave: "+backup)
 	r.keepsDeviceInfo("bonded", offered)
-	r.exec("sriov-pod", "sh", "-c", "echo after >>/tmp/sent")
-	r.prints("kubectl exec sriov-pod -- cat /tmp/echoed", "before\nafter")
+	stillOpen()
 
 	r.deletePods()
 	r.wait("the VFs to return to the node", func() error {

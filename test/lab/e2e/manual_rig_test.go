@@ -138,3 +138,19 @@ func (r *manualRig) prints(script, want string) {
 		return nil
 	})
 }
+
+// openEcho opens a TCP connection between two pods. It returns a check that the same connection still carries data.
+func (r *manualRig) openEcho(client, server, address string) (stillOpen func()) {
+	r.t.Helper()
+	const detached = " </dev/null >/dev/null 2>&1 &"
+	echoed := "kubectl exec " + client + " -- cat /tmp/echoed"
+	r.exec(server, "sh", "-c", "nc -ll -p 7 -e cat"+detached)
+	r.prints("kubectl exec "+client+" -- sh -c 'echo hello | nc "+address+" 7'", "hello")
+	r.exec(client, "sh", "-c", "echo before >/tmp/sent; (tail -f /tmp/sent | nc "+address+" 7 >/tmp/echoed)"+detached)
+	r.prints(echoed, "before")
+	return func() {
+		r.t.Helper()
+		r.exec(client, "sh", "-c", "echo after >>/tmp/sent")
+		r.prints(echoed, "before\nafter")
+	}
+}

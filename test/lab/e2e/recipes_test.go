@@ -122,18 +122,14 @@ func (r *manualRig) linkRecipes() {
 func (r *manualRig) deletionRecipe() {
 	r.crossesNodes("extra", "net1", "10.12.0.", "1500")
 	far := r.address(r.get("far"), "net1", "10.12.0.")
-	r.exec("far", "sh", "-c", "nc -ll -p 7 -e cat </dev/null >/dev/null 2>&1 &")
-	r.prints("kubectl exec far -- netstat -ltn", "…:7 …")
-	r.exec("near", "sh", "-c", "echo before >/tmp/sent; (tail -f /tmp/sent | nc "+far+" 7 >/tmp/echoed) </dev/null >/dev/null 2>&1 &")
-	r.prints("kubectl exec near -- cat /tmp/echoed", "before")
+	stillOpen := r.openEcho("near", "far", far)
 
 	steps := manual.Section(r.t, "guides/pod-networks.md", "Delete a network").Replace("default", r.ns).Blocks
 	has(r.t, r.run(steps[0].Text), "near", "far")
 	r.run(steps[1].Text)
 	r.create("late", "extra")
 	r.event("late", "does not exist")
-	r.exec("near", "sh", "-c", "echo after >>/tmp/sent")
-	r.prints("kubectl exec near -- cat /tmp/echoed", "before\nafter")
+	stillOpen()
 	r.remove("near", "far")
 	r.waitForNone("addressleases")
 
