@@ -499,6 +499,7 @@ func TestAnAddressInKubeVirtsStatusCausesAPoll(t *testing.T) {
 
 // BenchmarkSteady500 polls 500 idle VMs, each with a trunk NIC. It reports CPU use at the default poll interval, memory
 // per VM and API writes. TestEveryNICsFirstAddressIsPolledFor in package source shows that such VMs reach that interval.
+// Use -benchtime 100ms and -count for more samples, because the watchers allow only a few polls in a row.
 func BenchmarkSteady500(b *testing.B) {
 	const n = 500
 	const slow = 2 * time.Minute
