@@ -41,8 +41,8 @@ func TestPlatformPages(t *testing.T) {
 		t.Cleanup(func() { run("kubectl delete --ignore-not-found" + input) })
 		run("kubectl create" + input)
 	}
-	create(schemalessCRD("crd.projectcalico.org/v1", "IPPool", "Cluster") +
-		schemalessCRD("operator.tigera.io/v1", "Installation", "Cluster"))
+	create(lab.SchemalessCRD("ippools.crd.projectcalico.org", "IPPool", "v1", "Cluster") +
+		lab.SchemalessCRD("installations.operator.tigera.io", "Installation", "v1", "Cluster"))
 	run("kubectl wait crd --all --for=condition=Established")
 	create(platformObjects)
 

@@ -182,7 +182,7 @@ func (r *takeoverRig) wantLeases(pods ...string) {
 
 // whereaboutsCRD stands in for a CRD of whereabouts, whose source only make e2e-full downloads.
 func whereaboutsCRD(kind string) string {
-	return schemalessCRD("whereabouts.cni.cncf.io/v1alpha1", kind, "Namespaced")
+	return lab.SchemalessCRD(strings.ToLower(kind)+"s.whereabouts.cni.cncf.io", kind, "v1alpha1", "Namespaced")
 }
 
 // Wherever an import or export is interrupted, at most one allocator runs, and it knows every address.

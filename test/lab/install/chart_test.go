@@ -4,12 +4,12 @@
 package install_test
 
 import (
-	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/weftnet/weft/test/lab"
 	"github.com/weftnet/weft/test/manual"
 )
 
@@ -29,21 +29,6 @@ func (term *terminal) runWithoutWait(script string) {
 	term.run(strings.ReplaceAll(script, " --wait", ""))
 }
 
-// foreignCRD returns a CRD whose schema differs from Weft's.
-func foreignCRD(name, kind, version, scope string) string {
-	plural, group, _ := strings.Cut(name, ".")
-	return fmt.Sprintf(`---
-apiVersion: apiextensions.k8s.io/v1
-kind: CustomResourceDefinition
-metadata: {name: %s}
-spec:
-  group: %s
-  scope: %s
-  names: {plural: %s, kind: %s}
-  versions: [{name: %s, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}]
-`, name, group, scope, plural, kind, version)
-}
-
 // watchCRDs returns a function that checks that the CRDs have been neither written to nor deleted.
 func (term *terminal) watchCRDs(names ...string) (wantUnchanged func()) {
 	term.t.Helper()
@@ -61,10 +46,10 @@ func TestForeignCRDsStayUnchanged(t *testing.T) {
 	withEachHelm(t, 0, func(term *terminal) {
 		t := term.t
 		const policyCRD, claimCRD = "multi-networkpolicies.k8s.cni.cncf.io", "ipamclaims.k8s.cni.cncf.io"
-		term.apply(foreignCRD(nadCRD, "NetworkAttachmentDefinition", "v1", "Namespaced") +
-			foreignCRD(nodeConfigCRD, "CiliumNetworkDriverNodeConfig", "v2alpha1", "Cluster") +
-			foreignCRD(policyCRD, "MultiNetworkPolicy", "v1beta1", "Namespaced") +
-			foreignCRD(claimCRD, "IPAMClaim", "v1alpha1", "Namespaced"))
+		term.apply(lab.SchemalessCRD(nadCRD, "NetworkAttachmentDefinition", "v1", "Namespaced") +
+			lab.SchemalessCRD(nodeConfigCRD, "CiliumNetworkDriverNodeConfig", "v2alpha1", "Cluster") +
+			lab.SchemalessCRD(policyCRD, "MultiNetworkPolicy", "v1beta1", "Namespaced") +
+			lab.SchemalessCRD(claimCRD, "IPAMClaim", "v1alpha1", "Namespaced"))
 		wantForeignUnchanged := term.watchCRDs(nadCRD, nodeConfigCRD, policyCRD, claimCRD)
 		term.run("CHART=deploy/helm/weft")
 		term.runWithoutWait(inLab(manual.Command(t, "install.md", "helm install")))
@@ -94,7 +79,7 @@ func TestParentChartInstallsItsNADs(t *testing.T) {
 		term.run(uninstall)
 		wantUnchanged()
 
-		term.apply(foreignCRD(nadCRD, "NetworkAttachmentDefinition", "v1", "Namespaced"))
+		term.apply(lab.SchemalessCRD(nadCRD, "NetworkAttachmentDefinition", "v1", "Namespaced"))
 		wantUnchanged = term.watchCRDs(nadCRD)
 		install := "helm install weft ~/parent -n kube-system"
 		if strings.HasPrefix(term.run("helm version --short"), "v4") {
@@ -135,8 +120,8 @@ func TestNoDocumentedUpgradeBreaksALaterOne(t *testing.T) {
 		const upgrade = "helm upgrade weft $CHART -n kube-system --reset-then-reuse-values --set "
 		const agent = "kubectl get daemonset weft-agent -n kube-system -o jsonpath='{..containers[0].image} {..spec.nodeSelector}'"
 		const unpinned = `localhost/weft/weft:dev {"kubernetes.io/os":"linux"}`
-		term.apply(foreignCRD("podmonitors.monitoring.coreos.com", "PodMonitor", "v1", "Namespaced") +
-			foreignCRD("prometheusrules.monitoring.coreos.com", "PrometheusRule", "v1", "Namespaced"))
+		term.apply(lab.SchemalessCRD("podmonitors.monitoring.coreos.com", "PodMonitor", "v1", "Namespaced") +
+			lab.SchemalessCRD("prometheusrules.monitoring.coreos.com", "PrometheusRule", "v1", "Namespaced"))
 		term.run("git archive " + releaseWithNulls + " deploy/helm | tar -x -C ~; CHART=~/deploy/helm/weft")
 		term.run("helm install weft $CHART -n kube-system --set-string agent.nodeSelector.weft=on")
 		term.run(upgrade + "agent.nodeSelector.weft=null,image.tag=null,image.digest=null")

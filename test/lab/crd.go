@@ -1,17 +1,16 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-package api_test
+package lab
 
 import (
 	"fmt"
 	"strings"
 )
 
-// schemalessCRD stands in for another project's CRD, and accepts any fields.
-func schemalessCRD(apiVersion, kind, scope string) string {
-	group, version, _ := strings.Cut(apiVersion, "/")
-	plural := strings.ToLower(kind) + "s"
+// SchemalessCRD returns a manifest that stands in for another project's CRD, and accepts any fields.
+func SchemalessCRD(name, kind, version, scope string) string {
+	plural, group, _ := strings.Cut(name, ".")
 	return fmt.Sprintf(`---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -19,7 +18,7 @@ metadata: {name: %s}
 spec:
   group: %s
   scope: %s
-  names: {kind: %s, plural: %s}
+  names: {plural: %s, kind: %s}
   versions: [{name: %s, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}]
-`, plural+"."+group, group, scope, kind, plural, version)
+`, name, group, scope, plural, kind, version)
 }
