@@ -117,7 +117,12 @@ func (site *site) install(t *testing.T, m manager, settings string) *server {
 	s := &server{site: site, t: t, manager: m, tags: map[string][]int{}}
 	dhcp := s.in(s.router, "rm -f /tmp/leases\n"+inDebian+`dnsmasq --no-daemon --port=0 --no-ping --dhcp-authoritative --dhcp-sequential-ip \
 		--dhcp-range=`+serverAddress+`,192.168.1.60 --dhcp-leasefile=/tmp/leases >/tmp/dnsmasq.log 2>&1 & echo $!`)
-	t.Cleanup(func() { s.in(s.router, "kill "+dhcp) })
+	const listens = "netstat -lun | grep ':67 '"
+	t.Cleanup(func() {
+		s.in(s.router, "kill "+dhcp)
+		s.await(s.router, "! "+listens) // the next server needs the port
+	})
+	s.await(s.router, "cat /tmp/dnsmasq.log >&2; "+listens)
 	var err error
 	// As for a PCI device, systemd-networkd derives the NIC's DHCP client ID from this name.
 	s.system, err = s.node.Install(t.Context(), `echo 'KERNEL=="eth1", ENV{ID_NET_NAME_PATH}="enp1s0"' >/etc/udev/rules.d/90-nic.rules
