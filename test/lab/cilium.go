@@ -24,27 +24,24 @@ import (
 // Cilium is the name of the process of Cilium's agent, and of its log file.
 const Cilium = "cilium-agent"
 
-// clang compiles Cilium's BPF programs in the VM. It is also the name of the Debian package.
-const clang = "clang-19"
-
-// ciliumTimeout allows for compiling and verifying BPF programs on an emulated CPU.
+// ciliumTimeout allows for loading and verifying BPF programs on an emulated CPU.
 const ciliumTimeout = 20 * time.Minute
 
 // StartCiliumMachine adds a VM node whose primary network is Cilium. Call ConfigureCilium first. The node starts with
 // the given taints. Cilium's agent runs only in a VM, because it changes kernel-wide settings.
 func (cp *ControlPlane) StartCiliumMachine(ctx context.Context, name string, taints ...corev1.Taint) (*Node, error) {
-	files, err := vm.Program(ctx, clang)
-	if err != nil {
-		return nil, fmt.Errorf("%w; install the Debian package %s", err, clang)
-	}
-	if err := addIPTables(ctx, files); err != nil {
-		return nil, err
-	}
 	set, source, err := cp.builder.Cilium(ctx)
 	if err != nil {
 		return nil, err
 	}
-	files["/usr/bin/clang"] = files["/usr/bin/"+clang]
+	compiler, err := cp.startCiliumCompiler(source)
+	if err != nil {
+		return nil, err
+	}
+	files := map[string]string{"/usr/bin/clang": compiler}
+	if err := addIPTables(ctx, files); err != nil {
+		return nil, err
+	}
 	files[path.Join(nodeBin, Cilium)] = set.Path("daemon")
 	files["/opt/cni/bin/cilium-cni"] = set.Path("cilium-cni")
 	// Starting the health endpoint compiles the BPF program of all pods, which could outlast a CNI ADD.
@@ -73,7 +70,7 @@ func (cp *ControlPlane) StartCiliumMachine(ctx context.Context, name string, tai
 	if err != nil {
 		return n, err
 	}
-	// The kubelet comes last. On a busy host it would take the time that Cilium allows its compiler.
+	// The kubelet comes last, because it would slow the start of Cilium's agent.
 	return n, n.runSteps(ctx,
 		func(ctx context.Context) error { return n.run(ctx, "rm", PrimaryConf) },
 		func(ctx context.Context) error { return n.register(ctx, taints) },
@@ -121,15 +118,6 @@ func (n *Node) RestartCilium(ctx context.Context) error {
 	return n.startCilium(ctx)
 }
 
-// withPriority runs its arguments with most of the VM's CPU time. Beside a kubelet, Cilium's compiler would
-// otherwise exceed the five minutes that the agent allows it.
-const withPriority = `group=/sys/fs/cgroup/cilium
-echo +cpu >/sys/fs/cgroup/cgroup.subtree_control
-mkdir -p $group
-echo 2000 >$group/cpu.weight
-echo $$ >$group/cgroup.procs
-exec "$0" "$@"`
-
 // startCilium starts the agent and waits until it has compiled the programs of the host and the pods.
 func (n *Node) startCilium(ctx context.Context) error {
 	config, err := n.cp.shareCiliumConfig(ctx)
@@ -137,7 +125,7 @@ func (n *Node) startCilium(ctx context.Context) error {
 		return err
 	}
 	// The other flags make up for the pod's mounts and the emulated CPU.
-	err = n.start(Cilium, "/bin/sh", "-ec", withPriority, path.Join(nodeBin, Cilium), "--config-dir="+config,
+	err = n.start(Cilium, path.Join(nodeBin, Cilium), "--config-dir="+config,
 		"--k8s-kubeconfig-path="+path.Join(share, "pki", "inside.kubeconfig"), "--procfs=/proc", "--enable-gops=false",
 		"--write-cni-conf-when-ready=/etc/cni/net.d/05-cilium.conflist", "--hive-start-timeout="+ciliumTimeout.String())
 	if err != nil {
