@@ -4,6 +4,7 @@
 package e2e_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -19,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/procfs"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -68,7 +70,7 @@ type route struct {
 	Device      string `json:"dev"`
 }
 
-// pid returns the host PID of one of a pod's processes.
+// pid returns the host PID of a pod's oldest process, which is the sandbox. Any other may exit before it is used.
 func (r *rig) pid(pod *corev1.Pod) int {
 	r.t.Helper()
 	pids := processes(string(pod.UID))
@@ -78,21 +80,24 @@ func (r *rig) pid(pod *corev1.Pod) int {
 	return pids[0]
 }
 
-// processes returns the host PIDs of a pod's processes, found through their cgroups.
+// processes returns the host PIDs of a pod's processes, oldest first. It finds them through their cgroups.
 func processes(podUID string) (pids []int) {
-	files, err := filepath.Glob("/proc/[0-9]*/cgroup")
+	all, err := procfs.AllProcs()
 	if err != nil {
-		panic(err) // the pattern is constant
+		panic(err) // the lab cannot start without /proc
 	}
-	for _, f := range files {
-		content, err := os.ReadFile(f)
-		if err != nil || !strings.Contains(string(content), "pod"+podUID) {
+	started := map[int]uint64{}
+	for _, process := range all {
+		cgroups, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", process.PID))
+		if err != nil || !strings.Contains(string(cgroups), "pod"+podUID) {
 			continue
 		}
-		if pid, err := strconv.Atoi(filepath.Base(filepath.Dir(f))); err == nil {
-			pids = append(pids, pid)
+		if stat, err := process.Stat(); err == nil {
+			pids = append(pids, process.PID)
+			started[process.PID] = stat.Starttime
 		}
 	}
+	slices.SortStableFunc(pids, func(a, b int) int { return cmp.Compare(started[a], started[b]) })
 	return pids
 }
 
