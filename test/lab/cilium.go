@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"os/exec"
 	"path"
 	"path/filepath"
 	"strings"
@@ -30,16 +31,21 @@ const ciliumTimeout = 20 * time.Minute
 // StartCiliumMachine adds a VM node whose primary network is Cilium. Call ConfigureCilium first. The node starts with
 // the given taints. Cilium's agent runs only in a VM, because it changes kernel-wide settings.
 func (cp *ControlPlane) StartCiliumMachine(ctx context.Context, name string, taints ...corev1.Taint) (*Node, error) {
+	// Look for the host's programs first, because building Cilium takes minutes.
+	compiler, err := exec.LookPath(clang)
+	if err != nil {
+		return nil, fmt.Errorf("%w; install the Debian package %s", err, clang)
+	}
+	files := map[string]string{}
+	if err := addIPTables(ctx, files); err != nil {
+		return nil, err
+	}
 	set, source, err := cp.builder.Cilium(ctx)
 	if err != nil {
 		return nil, err
 	}
-	compiler, err := cp.startCiliumCompiler(source)
+	files["/usr/bin/clang"], err = cp.startCiliumCompiler(compiler, source)
 	if err != nil {
-		return nil, err
-	}
-	files := map[string]string{"/usr/bin/clang": compiler}
-	if err := addIPTables(ctx, files); err != nil {
 		return nil, err
 	}
 	files[path.Join(nodeBin, Cilium)] = set.Path("daemon")

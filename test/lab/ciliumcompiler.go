@@ -4,9 +4,7 @@
 package lab
 
 import (
-	"fmt"
 	"os"
-	"os/exec"
 	"path"
 	"path/filepath"
 
@@ -52,11 +50,7 @@ done`
 
 // startCiliumCompiler lets a VM use the host's compiler until the control plane stops, and returns the file to install
 // as the VM's clang. On an emulated CPU, compiling can exceed the five minutes that Cilium's agent allows.
-func (cp *ControlPlane) startCiliumCompiler(source string) (string, error) {
-	compiler, err := exec.LookPath(clang)
-	if err != nil {
-		return "", fmt.Errorf("%w; install the Debian package %s", err, clang)
-	}
+func (cp *ControlPlane) startCiliumCompiler(compiler, source string) (string, error) {
 	jobs, err := os.MkdirTemp(cp.workspace.dir, "compiler")
 	if err != nil {
 		return "", err
