@@ -62,8 +62,8 @@ func RunInMachine(t *testing.T, o MachineOptions) {
 	const log = "test.log"
 	_, subtests, _ := strings.Cut(flag.Lookup("test.run").Value.String(), "/")
 	errRun := n.box.Run(t.Context(), box.Process{
-		Name: "test", Args: []string{machineTest, "-test.v", "-test.run=^" + t.Name() + "$/" + subtests},
-		Env: append(environment(), machineVariable+"=1"), Log: path.Join(nodeLog, log),
+		Name: "test", Env: append(environment(), machineVariable+"=1"), Log: path.Join(nodeLog, log),
+		Args: []string{"/usr/bin/env", "--chdir=" + machineRepository, machineTest, "-test.v", "-test.run=^" + t.Name() + "$/" + subtests},
 	})
 	output, errLog := os.ReadFile(filepath.Join(n.Logs, log))
 	t.Logf("in the VM:\n%s", output)
@@ -90,7 +90,8 @@ func (n *Node) makeTestDisk(ctx context.Context, o MachineOptions) error {
 	}
 	// busybox's sh and env would run its own applets in place of the tools.
 	files["/bin/sh"] = files["/usr/bin/sh"]
-	for _, file := range o.Repository {
+	// Package manual finds the pages by looking for mkdocs.yml in the working directory.
+	for _, file := range append([]string{"mkdocs.yml"}, o.Repository...) {
 		files[path.Join(machineRepository, file)] = filepath.Join(n.cp.Root(), file)
 	}
 	maps.Copy(files, o.Files)
