@@ -23,19 +23,14 @@ func openConf(raw []byte, open Open) (Source, error) {
 	return open(conf)
 }
 
-// timeout returns the time allowed for a request. Planning and allocation get half of the plugin's
-// remaining time, because the delegates still have to run. Later steps get nearly all of it, leaving
-// enough to deliver an error.
+// timeout returns the time allowed for a request: nearly all that weft-cni waits, leaving enough to deliver an error.
 func timeout(req *protocol.Request) time.Duration {
 	left := time.Duration(req.TimeoutMS) * time.Millisecond
 	if left <= 0 {
 		left = netconf.DefaultTimeout
 	}
-	switch req.Verb {
-	case protocol.VerbReport, protocol.VerbHandover:
-		return left - left/20
-	}
-	return left / 2
+	const forDelivery = 5 * time.Second
+	return left - min(forDelivery, left/2)
 }
 
 // Handle dispatches one request. report is nil for a planner that cannot write pod status.

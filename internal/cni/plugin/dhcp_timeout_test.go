@@ -25,7 +25,7 @@ func TestOnlyATimeoutOfTheDHCPPluginBlamesTheServer(t *testing.T) {
 		{Err: errors.New("signal: killed")}:       "",
 	} {
 		failure.Code = uint(cnierr.Delegate)
-		err := timeoutError(expired, nameDHCPTimeout(a, failure))
+		err := timeoutError(expired, nameIPAM(a, failure))
 		if got := cause.Of(err).Cause; got != want || cniError("ADD", err).Code != uint(cnierr.TryLater) {
 			t.Errorf("%v: got the cause %q, want %q with code 11", err, got, want)
 		}

@@ -40,6 +40,8 @@ func (t *transaction) unsilenceLater(ctx context.Context, ifNames []string) {
 		return
 	}
 	if err := t.startWaiter(waiter.Task{Key: t.rec.Key(), IfNames: ifNames}); err != nil {
+		ctx, cancel := t.step(ctx)
+		defer cancel()
 		askAgent(ctx, t.conf.AgentSocket, t.migrationRequest(), stillSilent(ifNames, err))
 		t.log.warn(stillSilent(ifNames, err))
 	}

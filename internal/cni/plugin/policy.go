@@ -19,6 +19,8 @@ func (t *transaction) awaitFilters(ctx context.Context, sandbox plan.Sandbox) er
 	if !t.wantsFilters() {
 		return nil
 	}
+	ctx, cancel := t.step(ctx)
+	defer cancel()
 	return t.client.Policy(ctx, protocol.PolicyRequest{Sandbox: sandbox})
 }
 

@@ -79,6 +79,7 @@ func (c *cluster) Deleting(ref planner.PodRef) bool {
 func (c *cluster) Annotate(ctx context.Context, ref planner.PodRef, _ string, value func(string) string) error {
 	c.mu.Lock()
 	c.asked++
+	_, cached := c.cache[ref.Name]
 	old, slow, before := c.cache[ref.Name].annotation, c.slow, c.before
 	c.now++
 	c.most = max(c.most, c.now)
@@ -88,6 +89,9 @@ func (c *cluster) Annotate(ctx context.Context, ref planner.PodRef, _ string, va
 		defer c.mu.Unlock()
 		c.now--
 	}()
+	if _, exists := c.known(ref.Name); !exists && !cached { // the real client reads a pod that it has not cached
+		return fmt.Errorf("get: %w", ErrGone)
+	}
 	for {
 		now := value(old)
 		if now == old {

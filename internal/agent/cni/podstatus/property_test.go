@@ -4,6 +4,7 @@
 package podstatus
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
+	"github.com/weftnet/weft/internal/cni/netconf"
 )
 
 // model tracks the legitimate reasons for writes and the entries of other writers.
@@ -125,7 +127,9 @@ func (m *model) step() {
 
 // reported sends the report of an ADD and waits for the response.
 func (m *model) reported(s *recordwatch.Sandbox) {
-	if res := m.Report(m.t.Context(), reportOf(s)); !res.Done && res.Error.Code != 11 {
+	ctx, cancel := context.WithTimeout(m.t.Context(), netconf.DefaultTimeout) // as planner.Handle does
+	defer cancel()
+	if res := m.Report(ctx, reportOf(s)); !res.Done && res.Error.Code != 11 {
 		m.rt.Fatalf("answer %+v", res.Error)
 	} else if res.Done && m.written() == 0 {
 		m.rt.Fatal("a pod with secondary networks started before any write")

@@ -292,8 +292,8 @@ func TestGarbage(t *testing.T) {
 	}
 }
 
-// Idle and trickling clients are disconnected. Clients waiting for a response, or with a long timeout,
-// are not.
+// Idle and trickling clients are disconnected. One that has its plan is not, because its plugins
+// together may take longer than the timeout of its request.
 func TestIdle(t *testing.T) {
 	r := start(t, socketPath(t), echo, func(s *Server) { s.idle = 200 * time.Millisecond })
 	silent, slow := r.conn(), r.conn()
@@ -313,7 +313,7 @@ func TestIdle(t *testing.T) {
 	})
 	patient := r.conn()
 	req := request("p")
-	if err := protocol.Write(patient, protocol.Request{Version: 1, Verb: protocol.VerbPlan, TimeoutMS: long.Milliseconds(), Plan: &req}); err != nil {
+	if err := protocol.Write(patient, protocol.Request{Version: 1, Verb: protocol.VerbPlan, TimeoutMS: 1, Plan: &req}); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []*net.UnixConn{silent, slow} {
@@ -328,11 +328,12 @@ func TestIdle(t *testing.T) {
 	if err := protocol.Read(patient, &res); err != nil {
 		t.Fatal(err)
 	}
+	_, _ = io.ReadAll(r.conn()) // ends when a later connection has been idle for too long
 	if err := protocol.Write(patient, protocol.Request{Version: 1, Verb: protocol.VerbPlan, Plan: &req}); err != nil {
 		t.Fatal(err)
 	}
 	if err := protocol.Read(patient, &res); err != nil || res.Plan == nil {
-		t.Errorf("client with a long timeout: %+v %v", res, err)
+		t.Errorf("client between two requests: %+v %v", res, err)
 	}
 }
 
