@@ -4,10 +4,15 @@
 package agent_test
 
 import (
+	"errors"
+	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/weftnet/weft/internal/cni/record"
+	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 )
 
@@ -42,4 +47,35 @@ func TestPodThatWaitsForTheAPIServerHoldsNoSlot(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestStuckCleanupIsReportedUntilItEnds(t *testing.T) {
+	r := newPolicyRig(t)
+	r.startInPod()
+	r.add("p", "lan")
+	store, err := record.Open(filepath.Join(r.dir, "state"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	rec, err := store.Acquire(t.Context(), "cid-p-eth0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	began := record.UndoPhase(true)
+	began.Time = time.Now().Add(-time.Hour)
+	primaryGone, hung := journal.Phase{Phase: journal.Undone}, journal.Phase{Phase: journal.Undoing, Item: 1}
+	if err := errors.Join(rec.Append(began), rec.Append(primaryGone), rec.Append(hung), rec.Close()); err != nil {
+		t.Fatal(err)
+	}
+	r.awaitOutput(true, "explain pod default/p", "is still being detached from default/lan")
+	r.server.Delete("pods", "default", "p")
+	const warning = "DEL of network default/lan fails or hangs"
+	r.awaitOutput(false, "doctor --cluster", warning)
+	r.awaitOutput(false, "explain pod default/p", "node n1 has not detached the pod from default/lan;")
+	r.del("p")
+	r.await("the warning to end", func() bool {
+		_, out := r.cli(false, "doctor", "--cluster")
+		return !strings.Contains(out, warning)
+	})
 }

@@ -206,6 +206,9 @@ func (sc scenario) run(t *testing.T, tl tools, shift int, killed *atomic.Int64) 
 	if sc.stall == 0 && s.plug != nil {
 		s.plug.checkAnswer(t, s, whole) // confirm that the scenario does what its name says
 	}
+	if sc.kill == finished && sc.stall == 0 {
+		s.nothingLeft(t)
+	}
 	calls := whole.Calls
 	s.complete(t, "DEL") // also kills a sleeping delegate
 	first, step := 1, sc.every
@@ -249,6 +252,10 @@ func (sc scenario) prepare(t *testing.T, tl tools) *fixture {
 		case killedADD:
 			s.kill(t, "ADD", ptrace.Command{Stall: stall})
 			s.delegates(t, nil) // later ADDs must not sleep
+		case unfinishedDEL:
+			if a := s.call(t, "DEL", plain); a.Status.ExitStatus() == 0 {
+				t.Fatalf("want a failure of %s", a)
+			}
 		case byMultus:
 			s.byMultus(t)
 		case editAnnotation:

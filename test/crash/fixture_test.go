@@ -159,6 +159,14 @@ func (fi *fixture) call(t *testing.T, verb string, run func(context.Context, *ex
 	case applied, undone, repaired:
 		c.Args, c.Env = append(c.Args, "apply"), c.Env[:1]
 		fi.write(t, "stdin", fi.applyRequest(t, verb))
+	case finished:
+		const key = container + "-eth0"
+		conf, err := json.Marshal(fi.conf)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.Args, c.Env = append(c.Args, finished, key), []string{}
+		fi.write(t, "stdin", map[string]any{"Key": key, "Conf": conf, "Path": fi.path})
 	case "GC":
 		if fi.removeNetns != nil {
 			fi.removeNetns()

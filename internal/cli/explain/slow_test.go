@@ -10,7 +10,7 @@ import (
 	"github.com/weftnet/weft/internal/cause"
 )
 
-// The lab's TestKubeletEndsSlowADD provokes these events, and tries the remedy.
+// The lab's TestSlowADDMeetsKubeletsLimit provokes these events, and tries the remedy.
 func TestKubeletsDeadlineIsNamed(t *testing.T) {
 	const app = `{kind: Pod, metadata: {name: app, uid: app}, spec: {nodeName: n1}}`
 	failed := func(message string) string {
@@ -28,6 +28,24 @@ func TestKubeletsDeadlineIsNamed(t *testing.T) {
 		"only a reserved name": {objects: []string{app, reserved}, cause: cause.Other},
 		"a slow image pull":    {objects: []string{app, failed("DeadlineExceeded desc = failed to get sandbox image")}, cause: cause.Other},
 		"a failed node":        {objects: []string{app, timedOut, nodeWith("n1", "False", "runtime is down")}, cause: cause.NodeNotReady},
+	} {
+		t.Run(name, c.run)
+	}
+}
+
+func TestStuckCleanupIsNamed(t *testing.T) {
+	const (
+		deleted  = `{kind: Pod, metadata: {name: app, uid: app, deletionTimestamp: "2026-01-01T00:00:00Z"}, spec: {nodeName: n1}}`
+		finished = `{kind: Pod, metadata: {name: app, uid: app}, spec: {nodeName: n1}, status: {phase: Succeeded}}`
+	)
+	event := appEvent("FailedKillPod", "the pod's networks are not detached yet [CleanupStuck]: waiting for the plugins of default/rail")
+	stuck := agentWith("True", `"undetached": {"default/rail": ["default/app"], "default/lan": ["default/other"]}`)
+	for name, c := range map[string]diagnosisCase{
+		"the kubelet's event": {objects: []string{deleted, event}, cause: cause.CleanupStuck, says: "default/rail"},
+		"a deleted pod":       {objects: []string{deleted, stuck}, cause: cause.CleanupStuck, says: "from default/rail check"},
+		"a finished pod":      {objects: []string{finished, stuck}, cause: cause.CleanupStuck, says: "from default/rail check"},
+		"on another node":     {objects: []string{strings.Replace(finished, "n1", "n2", 1), stuck}},
+		"a healthy node":      {objects: []string{finished, agentWith("True", "")}},
 	} {
 		t.Run(name, c.run)
 	}

@@ -35,7 +35,7 @@ func (h *handler) adopt(ctx context.Context, o apply.Request) (apply.Response, e
 	if err := h.open(); err != nil {
 		return apply.Response{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, delTimeout)
+	ctx, cancel := context.WithTimeout(ctx, h.cleanupTime())
 	defer cancel()
 	h.req.sandbox = add.Sandbox
 	rec, _, err := h.acquire(ctx, h.key())

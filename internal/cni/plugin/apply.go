@@ -58,7 +58,7 @@ func (h *handler) applyRequest(ctx context.Context, o apply.Request) (apply.Resp
 	if o.Task == apply.Adopt {
 		return h.adopt(ctx, o)
 	}
-	timeout := delTimeout
+	timeout := h.cleanupTime()
 	if o.Task != apply.Undo {
 		timeout = h.conf.Timeout
 	}

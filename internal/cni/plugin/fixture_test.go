@@ -140,6 +140,7 @@ func (f *fixture) json(v any) string {
 func (f *fixture) command(verb string, env ...string) *exec.Cmd {
 	f.t.Helper()
 	cmd := exec.CommandContext(f.t.Context(), f.bin)
+	cmd.Dir = f.dir // identifies the processes that the call leaves
 	cmd.Env = append([]string{
 		"CNI_COMMAND=" + verb, "CNI_CONTAINERID=cid1", "CNI_IFNAME=eth0", "CNI_NETNS=" + f.netns,
 		"CNI_PATH=" + f.path,

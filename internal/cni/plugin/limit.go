@@ -33,6 +33,9 @@ func (t *transaction) releaseSlot() {
 // acquireSlot waits until delegateLimit allows this call to run delegates. The default limit
 // only smooths bursts: a call soon proceeds without a slot, so slow plugins cannot block other pods.
 func (h *handler) acquireSlot(ctx context.Context, urgent bool) (*os.File, error) {
+	if h.finishing() { // it would hold a slot for minutes; see finishDel
+		return os.Open(os.DevNull)
+	}
 	start := time.Now()
 	file, err := h.takeSlot(ctx, urgent)
 	h.waited += time.Since(start)
@@ -64,4 +67,18 @@ func (h *handler) takeSlot(ctx context.Context, urgent bool) (*os.File, error) {
 		defer cancel()
 	}
 	return l.Take(ctx, urgent)
+}
+
+// spareWait limits the wait for a spare slot. While plugins hang, each attempt to start a pod leaves a cleanup, and
+// their processes must not fill the node's memory. The sweep starts them again.
+const spareWait = 10 * time.Minute
+
+func (h *handler) takeSpareSlot(ctx context.Context) (*os.File, error) {
+	pool, err := slots.Open(h.conf.StateDir, h.conf.DelegateLimit)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, spareWait)
+	defer cancel()
+	return pool.TakeSpare(ctx)
 }

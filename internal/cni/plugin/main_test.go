@@ -15,5 +15,8 @@ func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) == announcer {
 		os.Exit(runAnnouncer())
 	}
+	if filepath.Base(os.Args[0]) == "weft-cni" {
+		os.Exit(runWithShortCleanup())
+	}
 	os.Exit(kerneltest.Main(m))
 }

@@ -12,6 +12,7 @@ package record
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/weftnet/weft/internal/cni/plan"
@@ -137,6 +138,8 @@ type Sandbox struct {
 	// Cleanups counts the cleanup attempts of any kind. FirstCleanup is the time of the first.
 	Cleanups     int
 	FirstCleanup time.Time
+	// LastProgress is when the cleanup began, or last removed an attachment.
+	LastProgress time.Time
 	// NetnsGone means that the runtime has removed the network namespace, and with it every address.
 	NetnsGone bool
 }
@@ -177,6 +180,17 @@ func Decode(st journal.State, boot string) (*Sandbox, error) {
 	return s, nil
 }
 
+// Undetached returns the networks that still need a DEL, sorted.
+func (s *Sandbox) Undetached() (networks []string) {
+	for i := range s.Attachments {
+		if a := &s.Attachments[i]; a.Pending() {
+			networks = append(networks, a.Network)
+		}
+	}
+	slices.Sort(networks)
+	return slices.Compact(networks)
+}
+
 // hasResults reports whether every present attachment has a result. If not, a "done" record has lost
 // lines and its ADD must be redone.
 func (s *Sandbox) hasResults() bool {
@@ -197,6 +211,7 @@ func (s *Sandbox) apply(p journal.Phase) {
 		s.Cleanups++
 		if s.Cleanups == 1 {
 			s.FirstCleanup = p.Time
+			s.LastProgress = p.Time
 		}
 		if string(p.Result) == deleting {
 			s.Deletes++
@@ -205,6 +220,9 @@ func (s *Sandbox) apply(p journal.Phase) {
 	case p.Item < 0 || p.Item >= len(s.Attachments):
 	default:
 		s.Attachments[p.Item].apply(p)
+		if p.Phase == journal.Undone {
+			s.LastProgress = p.Time
+		}
 	}
 }
 

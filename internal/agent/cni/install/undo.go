@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/cni/protocol/apply"
 	"github.com/weftnet/weft/internal/host/nsexec"
 	"github.com/weftnet/weft/internal/wake"
 )
@@ -131,7 +132,7 @@ func (u *uninstall) undo(ctx context.Context, place nsexec.Place, binary string,
 		}
 		sb.ContainerID, sb.IfName = string(l.Key[:i]), string(l.Key[i+1:])
 	}
-	_, err := runPlugin(ctx, place, []string{binary}, u.delConf(),
+	_, err := runPlugin(ctx, place, []string{binary, apply.ByAgent}, u.delConf(),
 		"CNI_COMMAND=DEL", "CNI_CONTAINERID="+sb.ContainerID, "CNI_IFNAME="+sb.IfName,
 		"CNI_NETNS="+sb.Netns, "CNI_ARGS="+sb.Args, "CNI_PATH="+u.BinDir)
 	return err

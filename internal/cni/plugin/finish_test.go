@@ -1,0 +1,242 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package plugin_test
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/weftnet/weft/internal/cni/plugin"
+	"github.com/weftnet/weft/internal/cni/protocol/apply"
+	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/internal/host/slots"
+)
+
+// runWithShortCleanup makes the test binary a weft-cni whose DEL has 3 seconds.
+func runWithShortCleanup() int {
+	return plugin.Main(plugin.Process{
+		Args: os.Args[1:], Getenv: os.Getenv, Environ: os.Environ(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
+	}.WithCleanupTimeout(3 * time.Second))
+}
+
+// newSlowDel returns a fixture with that weft-cni. The DEL of its network neta waits for unblock.
+func newSlowDel(t *testing.T, asked string) *fixture {
+	t.Helper()
+	r := newFixture(t)
+	r.bin = filepath.Join(r.dir, "weft-cni")
+	if err := os.Symlink("/proc/self/exe", r.bin); err != nil {
+		t.Fatal(err)
+	}
+	r.nad("default", "neta", r.delegate("pb", "cniVersion", "1.0.0", "block", r.blockDel()))
+	r.pod(networks, asked)
+	return r
+}
+
+// blockDel is block for DEL. At the end of the test, it lets the cleanup in the background finish.
+func (f *fixture) blockDel() map[string]any {
+	f.t.Cleanup(func() {
+		os.Remove(f.blocker())
+		f.awaitFinish()
+	})
+	return f.block("DEL")
+}
+
+// finishers counts the fixture's processes that clean up in the background.
+func (f *fixture) finishers() (n int) {
+	all, _ := filepath.Glob("/proc/[0-9]*")
+	for _, process := range all {
+		dir, _ := os.Readlink(process + "/cwd")
+		args, _ := os.ReadFile(process + "/cmdline")
+		if dir == f.dir && strings.HasPrefix(string(args), "weft-cni\x00finish\x00") {
+			n++
+		}
+	}
+	return n
+}
+
+func (f *fixture) awaitFinish() {
+	f.t.Helper()
+	eventually.True(f.t, "the cleanup in the background to end", func() bool { return f.finishers() == 0 })
+}
+
+// waitingDels returns the calls of neta's plugin that are running.
+func (f *fixture) waitingDels() []event {
+	return slices.DeleteFunc(f.started(), func(e event) bool { return e.Type != "pb" || e.Command != "DEL" || !alive(e.PID) })
+}
+
+// awaitDels waits until exactly so many of those calls run, all with this CNI_NETNS.
+func (f *fixture) awaitDels(count int, netns string) {
+	f.t.Helper()
+	eventually.True(f.t, fmt.Sprintf("%d DELs with the namespace %q", count, netns), func() bool {
+		dels := f.waitingDels()
+		return len(dels) == count && !slices.ContainsFunc(dels, func(e event) bool { return e.Netns != netns })
+	})
+}
+
+func (f *fixture) removeNetnsFile() {
+	f.t.Helper()
+	if err := os.Remove(f.netns); err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+// wantFinished lets the plugins answer, and checks that nothing is left without a further call.
+func (f *fixture) wantFinished() {
+	f.t.Helper()
+	f.unblock()
+	f.awaitFinish()
+	f.wantClean()
+}
+
+// stopPods attaches pods, and sends each its only DEL. They share the namespace's file.
+func (f *fixture) stopPods(count int) {
+	id := func(i int) string { return fmt.Sprint("CNI_CONTAINERID=stopped", i) }
+	for i := range count {
+		f.ok("ADD", id(i))
+	}
+	var dels sync.WaitGroup
+	for i := range count {
+		dels.Go(func() { f.run("DEL", id(i)) })
+	}
+	dels.Wait()
+}
+
+func TestOnlyDelIsFinishedInTheBackground(t *testing.T) {
+	t.Parallel()
+	r := newSlowDel(t, "neta,neta,neta")
+	r.ok("ADD")
+	r.fails(104, "[CleanupStuck]: network default/neta", "DEL")
+	r.wantFinished()
+}
+
+func TestRollbackIsFinishedInTheBackground(t *testing.T) {
+	t.Parallel()
+	r := newSlowDel(t, "neta,other/netb")
+	r.nad("other", "netb", r.delegate("pc", "cniVersion", "1.0.0", "fail", failOn(999, "ADD")))
+	r.fails(999, "broken", "ADD")
+	r.wantFinished()
+}
+
+func TestDelWithoutASlotIsFinishedOnceThePodIsGone(t *testing.T) {
+	t.Parallel()
+	r := newSlowDel(t, "neta")
+	r.conf["delegateLimit"] = 1
+	r.ok("ADD")
+	r.calls()
+	pool, err := slots.Open(r.state, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	slot, err := pool.Take(t.Context(), true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer slots.Release(slot)
+	r.fails(11, "delegateLimit", "DEL")
+	r.awaitFinish()
+	r.wantCalls() // a runtime that keeps the namespace repeats its DEL
+	r.removeNetnsFile()
+	r.fails(11, "delegateLimit", "DEL")
+	r.wantFinished()
+}
+
+func TestLaterDelWaitsUntilTheCleanupStalls(t *testing.T) {
+	t.Parallel()
+	r := newSlowDel(t, "neta")
+	r.ok("ADD")
+	r.fails(104, "default/neta", "DEL")
+	r.awaitDels(1, r.netns)
+	slow := r.waitingDels()[0]
+	eventually.True(t, "DEL to report success", func() bool { return r.run("DEL").status == 0 })
+	if waited := time.Since(r.begun()); waited < 9*time.Second || !alive(slow.PID) {
+		t.Errorf("DEL succeeded after %v, and the plugin runs: %t; want three DELs' time and no interruption", waited, alive(slow.PID))
+	}
+	r.conf["retryDeleteOnError"] = true
+	r.fails(11, "[CleanupStuck]: waiting for the plugins of default/neta", "DEL")
+	r.wantFinished()
+}
+
+// A plugin that has the namespace resets its device, which the next pod may have by then.
+func TestLateDelLosesTheRemovedNamespace(t *testing.T) {
+	t.Parallel()
+	r := newSlowDel(t, "neta")
+	r.ok("ADD")
+	r.fails(104, "default/neta", "DEL")
+	r.awaitDels(1, r.netns)
+	r.removeNetnsFile()
+	r.awaitDels(1, "")
+	r.wantFinished()
+}
+
+func TestCleanupInTheBackgroundTakesNoSlot(t *testing.T) {
+	t.Parallel()
+	r := newSlowDel(t, "neta")
+	r.conf["delegateLimit"] = 1
+	r.stopPods(1)
+	r.awaitDels(1, r.netns)
+	r.pod()
+	r.ok("ADD")
+	r.run("DEL")
+	r.wantFinished()
+}
+
+func TestFewPluginsRunForPodsThatAreGone(t *testing.T) {
+	t.Parallel()
+	const pods, limit = 5, 8
+	r := newSlowDel(t, "neta")
+	r.conf["delegateLimit"] = limit
+	r.stopPods(pods)
+	r.awaitDels(pods, r.netns)
+	r.removeNetnsFile()
+	r.awaitDels(limit/4, "")
+	eventually.True(t, "the others to wait for a slot", func() bool {
+		gate, err := os.Open(filepath.Join(r.state, "lanes", "gate-spare"))
+		if err != nil {
+			return false
+		}
+		defer gate.Close()
+		defer syscall.Flock(int(gate.Fd()), syscall.LOCK_UN)
+		return syscall.Flock(int(gate.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) != nil
+	})
+	r.awaitDels(limit/4, "")
+	r.wantFinished()
+}
+
+func TestSlowPrimaryNetworkDoesNotWaitForHungOnes(t *testing.T) {
+	t.Parallel()
+	r := newSlowDel(t, "neta,neta")
+	r.conf["delegates"] = []any{r.delegate("pa", "cniVersion", "1.0.0", "name", "defnet", "sleep", map[string]any{"DEL": "3s"})}
+	r.ok("ADD")
+	r.fails(104, "defnet", "DEL")
+	r.awaitDels(1, r.netns)
+	if left, want := r.files(r.hold), []string{"cid1-net1-pb", "cid1-net2-pb"}; !slices.Equal(left, want) {
+		t.Errorf("left %v, want %v", left, want)
+	}
+}
+
+// A removal counts its own attempts, and would find the record locked. The runtime's next call continues.
+func TestAgentsRequestsLeaveNoProcess(t *testing.T) {
+	t.Parallel()
+	r := newSlowDel(t, "neta")
+	r.ok("ADD")
+	r.removeNetnsFile()
+	del := r.command("DEL")
+	del.Args = append(del.Args, apply.ByAgent)
+	for _, cmd := range []*exec.Cmd{r.applyCommand(apply.Undo), del} {
+		cmd.Dir = r.dir
+		if a := r.finish(cmd); !strings.Contains(a.stdout, "default/neta") || r.finishers() > 0 {
+			t.Fatalf("%q printed %s and left %d processes; want an error and none", cmd.Args, a.stdout, r.finishers())
+		}
+	}
+	r.ok("DEL", "CNI_CONTAINERID=other")
+	r.wantFinished()
+}
