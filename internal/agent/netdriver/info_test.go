@@ -20,6 +20,11 @@ func TestDeviceInfoNamesOnlyThePodsOwnVF(t *testing.T) {
 	store.Put(device.Allocation{DeviceName: "vf", Manager: device.SRIOV, PreparedDevice: sriov.Device{Addr: "0000:03:10.0"}, PodUID: "u1"})
 	d := &Driver{store: store, recovered: make(chan struct{})}
 	close(d.recovered)
+	for _, c := range []struct{ pod, name, want string }{{"u1", "vf", "0000:03:10.0"}, {"u1", "other", ""}, {"u2", "vf", ""}} {
+		if got := d.PodDeviceID(c.pod, c.name); got != c.want {
+			t.Errorf("device %s of pod %s: got the ID %q, want %q", c.name, c.pod, got, c.want)
+		}
+	}
 	for _, c := range []struct{ pod, id, want string }{
 		{"u1", "0000:03:10.0", `{"type":"pci","version":"1.1.0","pci":{"pci-address":"0000:03:10.0"}}`},
 		{"u1", "0000:03:10.2", ""},
