@@ -20,6 +20,9 @@ func TestPlaceAddsOnlyWhatIsMissing(t *testing.T) {
 		own, pinned        = "{key: disk, operator: Exists}", "matchFields: [{key: metadata.name, operator: In, values: [n1]}]"
 		mount              = "volumeMounts: [{name: podnetinfo, mountPath: /etc/podnetinfo, readOnly: true}]"
 		volume             = "volumes: [{name: podnetinfo, downwardAPI: {items: [{path: labels, fieldRef: {fieldPath: metadata.labels}}, {path: annotations, fieldRef: {fieldPath: metadata.annotations}}]}}]"
+		vf                 = "resources: {limits: {a.io/vf: 2}}"
+		ending             = "initContainers: [{" + vf + "}, {restartPolicy: Never, " + vf + "}]"
+		claims             = "resourceClaims: [{name: gpu}], "
 		requesting         = "containers: [{name: a}, {name: b, resources: {limits: {a.io/vf: 1}}}], volumes: [{name: podnetinfo}]"
 	)
 	terms := func(list string) string {
@@ -44,8 +47,17 @@ func TestPlaceAddsOnlyWhatIsMissing(t *testing.T) {
 			nad: device, pod: "containers: [{name: a}, {name: b}]",
 			want: "containers: [{name: a, resources: {limits: {a.io/vf: 2}, requests: {a.io/vf: 2}}, " + mount + "}, {name: b, " + mount + "}], " + volume,
 		},
-		"the pod's devices": {nad: device, pod: requesting, want: requesting},
-		"invalid resource":  {nad: "k8s.v1.cni.cncf.io/resourceName: cpu", pod: "containers: [{name: a}]", want: "containers: [{name: a}]", warning: "not a resource name"},
+		"a sidecar's devices": {
+			nad: device, pod: "containers: [{name: a}], initContainers: [{restartPolicy: Always, " + vf + "}]",
+			want: "containers: [{name: a, " + mount + "}], initContainers: [{restartPolicy: Always, " + vf + ", " + mount + "}], " + volume,
+		},
+		"init containers that end": {
+			nad: device, pod: "containers: [{name: a}], " + ending,
+			want: "containers: [{name: a, resources: {limits: {a.io/vf: 2}, requests: {a.io/vf: 2}}, " + mount + "}], " + ending + ", " + volume,
+		},
+		"an extended resource beside a claim": {nad: device, pod: claims + requesting, want: claims + requesting},
+		"the pod's devices":                   {nad: device, pod: requesting, want: requesting},
+		"invalid resource":                    {nad: "k8s.v1.cni.cncf.io/resourceName: cpu", pod: "containers: [{name: a}]", want: "containers: [{name: a}]", warning: "not a resource name"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var pod, want corev1.Pod
