@@ -76,6 +76,28 @@ func TestOtherProgramsFilesAreSkippedUnlessNamed(t *testing.T) {
 	}
 }
 
+func TestBrokenFilesWithoutNetworksFailOnlyIfNamed(t *testing.T) {
+	const pod = "apiVersion: v1\nkind: Pod\nmetadata:\n  name: "
+	for name, text := range (tree{
+		"namespace.yaml": pod + "web\n  namespace: {}\n",
+		"script.yaml":    pod + "POD_NAME\n",
+		"marker.yaml":    pod + "@@NAME@@\n",
+		"words.yaml":     pod + "@@NAME@@\n  annotations: {team: técnico, key: aXcNiQ==}\n",
+		"service.json":   `{"apiVersion": "v1", "kind": "Service", "spec": {"type": "NodePort", "ports": @PORTS@}}`,
+		"diameter.conf":  "{{ .Values.realm }}\n# The type of transport\nPort = 3868;\n",
+	}) {
+		if r := (tree{name: text}).lint(t, "."); len(r.Faults) > 0 {
+			t.Errorf("%s: got %s, want no fault", name, positions(r.Faults))
+		}
+		for _, paths := range [][]string{{name}, {name, "."}} {
+			w, err := lint.Load(t.Context(), input.Options{Paths: paths, Recursive: true}, "")
+			if err != nil || len(w.Lint(t.Context()).Faults) == 0 {
+				t.Errorf("%q: want a fault for the named file (%v)", paths, err)
+			}
+		}
+	}
+}
+
 func TestSummaryAddsUpManyKinds(t *testing.T) {
 	files := tree{"values.yaml": "replicas: 2"}
 	for i := range 24 {
@@ -96,6 +118,10 @@ func TestBrokenFilesFailInARepository(t *testing.T) {
 		"no-kind.yaml":          replaced(repoNAD, "kind:", "#", "apiVersion:", "#"),
 		"only-kind.yaml":        "kind: NetworkAttachmentDefinition\nname: iot\n",
 		"script.yaml":           repoPod + "spec: {containers: [{args: ['${HOME} {{ .Name }}']}]}\n",
+		"pod.yaml":              replaced(repoPod, "web", "@@NAME@@"),
+		"vm.yaml":               "apiVersion: kubevirt.io/v1\nkind: VirtualMachineInstance\nspec: {networks: [{multus: {networkName: iot}]}\n",
+		"claim.yaml":            "apiVersion: resource.k8s.io/v1\nkind: ResourceClaim\nspec: {\n",
+		"unquoted.conf":         "{name: vm, type: other}",
 		"plain.conf":            `{"name":"vm","type":"other" "bridge":"br1"}`,
 		"commented.conf":        "# LAN\n" + `{"name":"vm","type":"bridge"}`,
 		"commented.json":        "// LAN\n" + `{"name":"vm","type":"bridge"}`,
