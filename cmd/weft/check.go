@@ -46,7 +46,7 @@ and measures the largest UDP packet that gets from each pod to each other pod. I
 gateway, and whether another host uses a pod's address. For a path that fails, it names the causes that
 fit the evidence. With one node it tests only the gateway and the address. The pods run in the network's namespace and
 are deleted afterwards, also on Ctrl-C. If they could harm a node or another host, the command asks first on a
-terminal, and otherwise warns.
+terminal. In a script, or if the variable CI is set, it only warns.
 
 Exit codes: 0 the network works, 1 a problem was found or the check failed, 2 invalid usage.`,
 		Example: "  weft check network lan -n shop\n  weft check network lan --node worker-1,worker-2 -o json",
