@@ -38,3 +38,19 @@ func TestEachSubjectHasItsOwnHelp(t *testing.T) {
 		}
 	}
 }
+
+func TestNoFlagShowsTwoDefaults(t *testing.T) {
+	for queue := []*cobra.Command{newRoot()}; len(queue) > 0; queue = append(queue[1:], queue[0].Commands()...) {
+		for line := range strings.Lines(queue[0].LocalFlags().FlagUsages()) {
+			if strings.Count(line, "(default") > 1 {
+				t.Errorf("%s --help shows two defaults: %s", queue[0].CommandPath(), line)
+			}
+		}
+	}
+}
+
+func TestLintsHelpSaysFaultsLikeItsOutput(t *testing.T) {
+	if page := helpOf(t, "weft lint"); strings.Contains(page, "errors") || !strings.Contains(page, "faults") {
+		t.Errorf("want faults and not errors in:\n%s", page)
+	}
+}
