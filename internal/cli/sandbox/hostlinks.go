@@ -51,7 +51,7 @@ func (h *host) provideLink(nad plan.NAD) error {
 	}
 	network, _ := netconf.ParseNetwork([]byte(nad.Config), "")
 	if slices.ContainsFunc(network.Plugins, func(p netconf.Plugin) bool { return p.LinkKey() == facts.BridgeKey }) {
-		err = errors.Join(h.netns.AddBridge(name), h.netns.SetUp(name, true))
+		err = errors.Join(h.netns.AddBridge(name), h.netns.SetMTU(name, h.mtu), h.netns.SetUp(name, true))
 	} else {
 		err = h.addLink(name)
 	}
