@@ -1,4 +1,4 @@
-# Two pods on two extra networks: a bridge with IPv4 and IPv6, and macvlan on the host's eth1.
+# Two pods on two extra networks: a bridge, and macvlan on the host's eth1.
 apiVersion: k8s.cni.cncf.io/v1
 kind: NetworkAttachmentDefinition
 metadata:
@@ -11,10 +11,7 @@ spec:
       "name": "blue",
       "type": "bridge",
       "bridge": "br-blue",
-      "ipam": {
-        "type": "host-local",
-        "ranges": [[{"subnet": "10.10.0.0/24"}], [{"subnet": "fd00:10:10::/64"}]]
-      }
+      "ipam": {"type": "host-local", "subnet": "10.10.0.0/24"}
     }
 ---
 apiVersion: k8s.cni.cncf.io/v1

@@ -194,10 +194,10 @@ func checkDemo(t *testing.T, r *sandbox.Report) {
 	t.Helper()
 	equal(t, rows(r), []string{
 		"default/client eth0 pods [10.244.0.2/24 fd00:10:244::2/64]",
-		"default/client net1 default/blue [10.10.0.2/24 fd00:10:10::2/64]",
+		"default/client net1 default/blue [10.10.0.2/24]",
 		"default/client net2 default/green [10.20.0.2/24]",
 		"default/server eth0 pods [10.244.0.3/24 fd00:10:244::3/64]",
-		"default/server data0 default/blue [10.10.0.3/24 fd00:10:10::3/64]",
+		"default/server data0 default/blue [10.10.0.3/24]",
 		"default/server net2 default/green [10.20.0.3/24]",
 		"default/by-name eth0 pods [10.244.0.4/24 fd00:10:244::4/64]",
 		"default/by-name net1 default/macvlan-conf [192.168.1.2/24]",
@@ -216,8 +216,7 @@ func checkDemo(t *testing.T, r *sandbox.Report) {
 		probes = append(probes, fmt.Sprintf("%s %s>%s", p.Network, p.From.Address, p.To.Address))
 	}
 	equal(t, probes, []string{
-		"default/blue 10.10.0.2>10.10.0.3", "default/blue fd00:10:10::2>fd00:10:10::3",
-		"default/blue 10.10.0.3>10.10.0.2", "default/blue fd00:10:10::3>fd00:10:10::2",
+		"default/blue 10.10.0.2>10.10.0.3", "default/blue 10.10.0.3>10.10.0.2",
 		"default/green 10.20.0.2>10.20.0.3", "default/green 10.20.0.3>10.20.0.2",
 		"default/macvlan-conf 192.168.1.2>192.168.1.3", "default/macvlan-conf 192.168.1.3>192.168.1.100",
 		"default/macvlan-conf 192.168.1.100>192.168.1.2",

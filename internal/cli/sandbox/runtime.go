@@ -19,6 +19,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
+	"github.com/weftnet/weft/internal/host/kernel"
 )
 
 // Paths inside the sandbox.
@@ -48,7 +49,7 @@ func newRuntime(dir string, binDirs []string, stderr io.Writer) (*runtime, error
 		return nil, err
 	}
 	if files.pods == "" {
-		conf := confFile{clusterFile, podNetwork()}
+		conf := confFile{clusterFile, podNetwork(kernel.HasIPv6())}
 		if err := writeConf(conf); err != nil {
 			return nil, fmt.Errorf("write pod network: %w", err)
 		}
@@ -76,8 +77,13 @@ func writeConf(f confFile) error {
 	return os.WriteFile(f.path, f.data, 0o644)
 }
 
-// podNetwork returns the default primary network, a dual-stack bridge.
-func podNetwork() []byte {
+// podNetwork returns the default primary network, a bridge with IPv4 and optionally IPv6.
+func podNetwork(ipv6 bool) []byte {
+	ranges, routes := `[{"subnet": "10.244.0.0/24"}]`, `{"dst": "0.0.0.0/0"}`
+	if ipv6 {
+		ranges += `, [{"subnet": "fd00:10:244::/64"}]`
+		routes += `, {"dst": "::/0"}`
+	}
 	return []byte(`{
   "cniVersion": "1.0.0",
   "name": "pods",
@@ -85,8 +91,8 @@ func podNetwork() []byte {
     "type": "bridge", "bridge": "` + clusterBridge + `", "isGateway": true,
     "ipam": {
       "type": "host-local",
-      "ranges": [[{"subnet": "10.244.0.0/24"}], [{"subnet": "fd00:10:244::/64"}]],
-      "routes": [{"dst": "0.0.0.0/0"}, {"dst": "::/0"}]
+      "ranges": [` + ranges + `],
+      "routes": [` + routes + `]
     }
   }]
 }`)
