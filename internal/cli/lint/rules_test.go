@@ -163,15 +163,27 @@ func TestEveryRuleIsReportedUnderItsID(t *testing.T) {
 
 		"missing-plugin": nil, "missing-ipam-plugin": nil, // see TestExplainMissingIPAM
 		"bridge-without-uplink": nil, "gateway-bridge-with-uplink": nil, "unusable-vlan": nil, // see doctor's scripts
-		"unsafe-ipam-edit": nil, // see the webhook's TestUnsafeEditNamesRunningPods
+		"unsafe-ipam-edit": nil,                                                          // see the webhook's TestUnsafeEditNamesRunningPods
+		"invalid-policy":   nil, "ineffective-policy": nil, "implicit-policy-types": nil, // see traffic.txtar in cmd/weft
+
+		"unusable-ipam-claim":        nil, // see TestIPAMClaims
+		"unverified-service-address": nil, // see TestServiceOnANetworkWhosePodsChooseTheirAddresses
+		"repeated-shared-device":     nil, // see TestRequestsThatCanRepeatASharedDevice
+		"unlisted-rdma-claim":        nil, // see TestRDMAClaimThatNoContainerLists
+		"rdma-presence-test":         nil, // see TestSelectorThatTestsOnlyForThePresenceOfRDMA
+		"refused-claim-parameters":   nil, // see TestParametersThatEveryPoolRefuses
+		"unusable-vm-binding":        nil, // see TestVMInterfaces
+		"copied-network-status":      nil, // see TestNetworkStatusInTemplate
 	}
-	if len(tests) > len(rule.All()) {
-		t.Errorf("the table has %d rules, want at least %d; a rule must never be removed", len(rule.All()), len(tests))
+	for _, r := range rule.All() {
+		if _, listed := tests[r.ID]; !listed {
+			t.Errorf("the rule %s has no test case; add one, or nil with the name of the test that covers it", r.ID)
+		}
 	}
 	for id, texts := range tests {
 		r, ok := rule.Lookup(id)
 		if !ok {
-			t.Errorf("the rule %s is gone", id)
+			t.Errorf("the rule %s is gone; a rule must never be removed", id)
 		}
 		for _, text := range texts {
 			line := strings.Count(text, "\n")
