@@ -125,6 +125,7 @@ networkDriver: {enabled: true, kubeletDir: %[3]s, nriSocket: %[1]s/nri.sock, cdi
 	before := host.Snapshot()
 	prepareClaim(t, kubelet)
 	handOver(t, a, host, server)
+	drawAsExtendedResource(t, a, server)
 	passOn(t, a, host, server)
 
 	if _, err := kubelet.Unprepare(t.Context(), driverName, &drapb.Claim{Namespace: "default", Name: "net", Uid: "c1"}); err != nil {
@@ -186,6 +187,17 @@ func handOver(t *testing.T, a *Agent, machine *kerneltest.Host, server *kubetest
 	if used, what := a.driver.InUse(kerneltest.VFAddr(pf, 0)); !used || what != "claim default/net" {
 		t.Errorf("in use: %t %q", used, what)
 	}
+}
+
+// drawAsExtendedResource makes the claim the scheduler's own. Networks then find its VF by that resource's name.
+func drawAsExtendedResource(t *testing.T, a *Agent, server *kubetest.Server) {
+	t.Helper()
+	server.Apply(`{kind: Pod, metadata: {name: web, uid: u1}, spec: {nodeName: n1},
+  status: {extendedResourceClaimStatus: {resourceClaimName: net, requestMappings: [{resourceName: a.io/vf, requestName: net}]}}}`)
+	eventually.True(t, "the VF under the extended resource's name", func() bool {
+		found, err := a.source.Devices(t.Context(), &plan.Pod{Namespace: "default", Name: "web", UID: "u1"})
+		return err == nil && cmp.Equal(found["a.io/vf"], []string{string(kerneltest.VFAddr(pf, 0))})
+	})
 }
 
 // passOn deletes the first pod. The kubelet does not unprepare a claim that another pod waits for, so
