@@ -22,7 +22,7 @@ import (
 )
 
 // previousRelease is the commit of the newest release. TestUpgrade and TestChaos start from it.
-const previousRelease = "3c41459f42b63cd2c3f2748bd8741c6ae5eeadf2"
+const previousRelease = "25dc87c4579be55a0ee397b67b2916b15bb8cdc4"
 
 const upgradePools = `
 apiVersion: cilium.io/v2alpha1
