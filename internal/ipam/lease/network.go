@@ -22,8 +22,8 @@ const (
 	// editDelay is how long a network gives out no address after its IPAM plugin or space has changed.
 	// In that time, every agent sees the edit and leases the addresses of its running pods.
 	editDelay = 10 * time.Second
-	// planTime is how long an ADD that was planned before an edit may take.
-	planTime = 2 * time.Minute
+	// planTime is how long an ADD that was planned before an edit may take. The kubelet ends one after 4 minutes.
+	planTime = 5 * time.Minute
 	// memoryTime is how long a node remembers a deleted network, and a network's former and other spaces.
 	memoryTime = time.Hour
 )
