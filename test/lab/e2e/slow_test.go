@@ -4,6 +4,7 @@
 package e2e_test
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"syscall"
@@ -124,6 +125,8 @@ func TestSlowWhereabouts(t *testing.T) {
 			kubectl -n kube-system rollout status daemonset kube-multus-ds`)
 		r.waitForMultus()
 		r.loadWhereabouts()
+		// See removeUnderMultus.
+		r.step("%d primary addresses leaked", strings.Count(r.shell("rm -fv /var/lib/cni/networks/lab/10.*"), "\n"))
 	})
 }
 
@@ -152,7 +155,12 @@ func (r *rig) loadWhereabouts() (leaked int) {
 	}
 	start = time.Now()
 	r.remove(pods...)
-	r.clean()
+	r.wait("the last DEL", func() error {
+		if left := r.glob(weftRecords + "/* /run/netns/*"); left != "" {
+			return errors.New(left)
+		}
+		return nil
+	})
 	took, leaked := time.Since(start), held()
 	reservations := strings.Fields(r.kubectl("get", "overlappingrangeipreservations", "--output=name"))
 	r.step("they stopped in %.0f s, with %d events of failed DELs; %d addresses and %d reservations leaked",
