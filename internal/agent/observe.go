@@ -28,6 +28,7 @@ func (a *Agent) metricSources() metrics.Sources {
 		Unattached:   a.applier.UnattachedPods,
 		Lost:         a.links.Counts,
 		APIRequests:  a.cluster.Requests,
+		CNIDisabled:  !a.cfg.CNI.Enabled,
 		Published:    func() bool { return a.publisher.Status().Published },
 		Restored:     func() uint64 { return a.publisher.Status().Restored },
 		Ready: func() bool {

@@ -31,9 +31,10 @@ type Sources struct {
 	// APIRequests counts API requests by "verb resource".
 	APIRequests func() map[string]uint64
 	// Published reports whether the conflist is in place, and Restored how often it was restored.
-	Published func() bool
-	Restored  func() uint64
-	Ready     func() bool
+	CNIDisabled bool
+	Published   func() bool
+	Restored    func() uint64
+	Ready       func() bool
 }
 
 // Observe registers the metrics that are read from src on each scrape.
@@ -64,7 +65,9 @@ func (m *Metrics) Observe(src Sources) {
 			emit(float64(n), verb, resource)
 		}
 	}, "verb", "resource")
-	read("weft_conf_published", "1 when the node's CNI configuration is published.", func(emit prom.Emit) { emit(truth(src.Published())) })
+	if !src.CNIDisabled { // a 0 would raise an alert
+		read("weft_conf_published", "1 when the node's CNI configuration is published.", func(emit prom.Emit) { emit(truth(src.Published())) })
+	}
 	read("weft_conf_restored_total", "Times the CNI configuration was restored after another program changed or removed it.",
 		func(emit prom.Emit) { emit(float64(src.Restored())) })
 	read("weft_ready", "1 when the agent is ready.", func(emit prom.Emit) { emit(truth(src.Ready())) })

@@ -43,3 +43,19 @@ func TestClusterWithoutAgents(t *testing.T) {
 		doctortest.Expect(t, report, c.findings...)
 	}
 }
+
+func TestCiliumAndMultusMatterOnlyWithCNI(t *testing.T) {
+	for agentReport, findings := range map[string][]string{
+		"":                   {"fault cilium: Cilium disables", "warn multus: Multus is installed"},
+		`"cniDisabled":true`: nil,
+	} {
+		report, err := Cluster(t.Context(), doctortest.ServeObjects(t, append(doctortest.Installation(t, "k3s"),
+			doctortest.AgentPod("", "", agentReport),
+			"{kind: DaemonSet, metadata: {name: cilium, namespace: kube-system}}",
+			"{kind: ConfigMap, metadata: {name: cilium-config, namespace: kube-system}, data: {cni-exclusive: 'true'}}")...))
+		if err != nil {
+			t.Fatal(err)
+		}
+		doctortest.Expect(t, report, findings...)
+	}
+}

@@ -133,8 +133,10 @@ func (d *ClusterDoctor) checkInstallPermissions(ctx context.Context) {
 // checkOtherSoftware looks for DaemonSets and settings that affect Weft.
 func (d *ClusterDoctor) checkOtherSoftware(ctx context.Context) {
 	d.checkWhereaboutsStopped(ctx)
+	if !d.cniDisabled() {
+		d.CheckHotPlugControllers()
+	}
 	for _, set := range d.sets {
-		d.checkHotPlugController(set)
 		switch name := set.Name; {
 		case name == daemonset.Agent && len(d.agents) == 0:
 			d.AddAt(ResultFault, checks.Install, set.String(), "", "has no pods, so no agent runs",
@@ -150,6 +152,9 @@ func (d *ClusterDoctor) checkOtherSoftware(ctx context.Context) {
 }
 
 func (d *ClusterDoctor) warnAboutMultus() {
+	if d.cniDisabled() {
+		return
+	}
 	for _, set := range d.sets {
 		if set.AsMultus() != nil {
 			d.AddAt(ResultWarn, checks.Multus, set.String(), "", "Multus is installed, and Weft replaces it", "weft doctor --migrate --cluster prints the steps")

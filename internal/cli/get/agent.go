@@ -98,7 +98,9 @@ func (s *NodeState) WriteTable(w io.Writer) error {
 	}
 	p.Table(rows)
 	published := "published"
-	if !n.Conf.Published {
+	if n.Conf.Disabled {
+		published = "disabled"
+	} else if !n.Conf.Published {
 		published = "not published"
 	}
 	rows = [][]string{
