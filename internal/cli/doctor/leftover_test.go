@@ -21,6 +21,10 @@ func TestNodeCallsWeftWithoutAnAgent(t *testing.T) {
 		"it has started": {[]string{event, started}, nil},
 		"it is deleted":  {[]string{event}, nil},
 		"another plugin": {[]string{strings.Replace(event, "weft-cni", "bridge", 1), waiting}, nil},
+		"the removal misses a node": {
+			[]string{strings.Replace(doctortest.AgentPod("", "", ""), "env: []", "command: [withdraw]", 1), strings.Replace(doctortest.ReadyNode, "n1", "n2", 1)},
+			[]string{"fault nodes: node n2", "warn removal: does not reach n2"},
+		},
 		"its node has an agent": {
 			[]string{event, waiting, doctortest.AgentPod("", "", ""), strings.Replace(doctortest.ReadyNode, "n1", "n2", 1)},
 			[]string{"fault nodes: node n2"},

@@ -38,13 +38,15 @@ func (d *NodeDoctor) checkWithdrawn() bool {
 
 // checkRemoval describes the progress of Weft's removal, and reports whether it has reached every agent.
 func (d *ClusterDoctor) checkRemoval() (everywhere bool) {
-	var done, waiting []string
+	var done, waiting, unreached []string
 	var example *cluster.Agent
 	everywhere = len(d.agents) > 0
 	for _, node := range d.nodes {
 		switch agent := d.agents[node.Name]; {
+		case agent == nil:
+			unreached = append(unreached, node.Name)
 		case !withdrawing(agent):
-			everywhere = everywhere && (agent == nil || agent.Removing())
+			everywhere = everywhere && agent.Removing()
 		case agent.Ready():
 			done = append(done, node.Name)
 		default:
@@ -61,6 +63,10 @@ func (d *ClusterDoctor) checkRemoval() (everywhere bool) {
 			"when that holds for every node, run helm uninstall")
 	default:
 		return everywhere
+	}
+	if len(unreached) > 0 {
+		d.Add(ResultWarn, checks.Removal, "the removal does not reach "+output.Some(unreached)+", where no agent runs",
+			"if Weft ever ran there, select those nodes again before helm uninstall: docs/operations/remove.md#nodes-without-an-agent")
 	}
 	if len(get.NeededPlugins(d.nads)[ipam.Type]) > 0 {
 		d.Add(ResultInfo, checks.Removal, "AddressLeases are not released during the removal",
