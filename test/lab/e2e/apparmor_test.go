@@ -14,15 +14,10 @@ import (
 // defaultProfile is the label of a process under containerd's AppArmor profile.
 const defaultProfile = "cri-containerd.apparmor.d (enforce)"
 
-// observeVMIs is a kustomization patch list that turns on the VM feature.
-const observeVMIs = `patches:
-  - target: {kind: ConfigMap, name: weft-agent}
-    patch: |
-      - {op: replace, path: /data/agent.yaml, value: "vmi: {mode: observe}"}
-`
+const observeVMIs = "--set=vmi.mode=observe"
 
-// confineAgent also removes the components' AppArmor setting.
-const confineAgent = observeVMIs + `
+// confineAgent is a further patch that removes the components' AppArmor setting.
+const confineAgent = `
   - target: {kind: DaemonSet, name: weft-agent}
     patch: |
       - {op: remove, path: /spec/template/spec/containers/0/securityContext/appArmorProfile}
@@ -36,7 +31,7 @@ func TestAppArmor(t *testing.T) {
 	base.servesVMIs()
 	lab.InstallCRDs(t)
 	components := []string{"network-driver", "upkeep", "vmi"}
-	base.overlaid(confineAgent, components...)
+	base.overlaid(base.chartConfigPatch(observeVMIs)+confineAgent, components...)
 	r := base.startMachine(exampleNode)
 	first := r.node
 	defer func() { r.node = first }()
@@ -60,7 +55,7 @@ func TestAppArmor(t *testing.T) {
 	r.agentShows(func(vm vmShown) bool { return strings.Contains(vm.Fault, "permission denied") })
 	r.step("VM status when confined: %+v", r.shownVMs())
 
-	r.applyOverlay(observeVMIs, components...)
+	r.applyOverlay(r.chartConfigPatch(observeVMIs), components...)
 	r.vmAgentReady()
 	r.wantAgentProfile("unconfined")
 	r.offers(1, "0000-00-14-0", "0000-00-14-2", "0000-00-14-4", "0000-00-14-6")

@@ -15,15 +15,45 @@ import (
 	"github.com/google/go-cmp/cmp"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/yaml"
 )
 
 // configKey is the agent's file in its ConfigMap.
 const configKey = "agent.yaml"
 
-// configure updates the agent's ConfigMap and restarts the agent. Cleanup restores the original.
+// chartConfig returns the agent.yaml that the chart renders with these flags of Helm.
+func (r *rig) chartConfig(flags ...string) string {
+	r.t.Helper()
+	out, err := r.cp.Helm(r.ctx(), append([]string{"template", "weft", "$CHART", "--show-only=templates/agent.yaml"}, flags...)...)
+	succeeds(r.t, err)
+	for document := range strings.SplitSeq(out, "\n---\n") {
+		var object corev1.ConfigMap
+		succeeds(r.t, yaml.Unmarshal([]byte(document), &object))
+		if object.Kind == "ConfigMap" {
+			return object.Data[configKey]
+		}
+	}
+	r.t.Fatalf("the chart renders no ConfigMap with %q", flags)
+	return ""
+}
+
+// chartConfigPatch returns chartConfig as the patches of a kustomization.
+func (r *rig) chartConfigPatch(flags ...string) string {
+	r.t.Helper()
+	return fmt.Sprintf(`patches:
+  - target: {kind: ConfigMap, name: weft-agent}
+    patch: |
+      - {op: replace, path: /data/agent.yaml, value: %q}
+`, r.chartConfig(flags...))
+}
+
+// configure restarts the agent with what the chart renders if its value agent.config is text. Cleanup
+// restores the original.
 func (r *rig) configure(text string) {
 	r.t.Helper()
-	before := r.setConfig(text)
+	value, err := yaml.YAMLToJSON([]byte(text))
+	succeeds(r.t, err)
+	before := r.setConfig(r.chartConfig("--set-json=agent.config=" + string(value)))
 	if !r.configured {
 		r.configured = true
 		r.t.Cleanup(func() {

@@ -42,12 +42,6 @@ spec:
       networks: [{name: default, pod: {}}]
 `
 
-const reportsVMs = `patches:
-  - target: {kind: ConfigMap, name: weft-agent}
-    patch: |
-      - {op: replace, path: /data/agent.yaml, value: "vmi: {mode: report}"}
-`
-
 // KubeVirt live-migrates a VM between two nodes. The VM keeps its address and a TCP connection, and its
 // report follows it and agrees with virt-handler.
 //
@@ -121,7 +115,7 @@ func (r *rig) withKubeVirt() {
 			"--filename=../../../deploy/vmi/report/policy.yaml", "--filename=../../../deploy/vmi/report/crd-vminetworkreports.yaml")
 		must(err)
 	})
-	r.overlaid(reportsVMs, "ipam", "upkeep", "vmi", "vmi/report")
+	r.overlaid(r.chartConfigPatch("--set=vmi.mode=report"), "ipam", "upkeep", "vmi", "vmi/report")
 	for range 2 {
 		node, err := r.cp.StartNode(r.t.Context())
 		must(err)

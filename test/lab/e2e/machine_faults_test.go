@@ -284,7 +284,7 @@ func (r *machineRig) vmAgentReady() {
 // nriOnly runs without weft-cni, so that only NRI hooks move devices. NRI fails open: if a hook times
 // out, the pod starts without its device, and the agent must report that in an event.
 func (r *machineRig) nriOnly() {
-	before := r.setConfig("cni: {enabled: false}\nnetworkDriver: {enabled: true}\n")
+	before := r.setConfig(r.chartConfig("--set=networkDriver.enabled=true,agent.config.cni.enabled=false"))
 	defer func() {
 		r.setConfig(before)
 		r.replaceVMAgent()

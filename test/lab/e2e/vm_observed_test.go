@@ -12,7 +12,7 @@ import (
 	"github.com/weftnet/weft/test/lab/guest"
 )
 
-// observesWithoutPrivileges turns the setting on without its component.
+// observesWithoutPrivileges turns the setting on without its component, which the chart cannot do.
 const observesWithoutPrivileges = `patches:
   - target: {kind: ConfigMap, name: weft-agent}
     patch: |
@@ -49,7 +49,7 @@ until /usr/bin/virsh -q version; do /bin/busybox sleep 1; done
 	r.wait("a warning about privileges", func() error { return shows("the agent needs NET_RAW and SYS_ADMIN") })
 	r.step("the agent names the missing capabilities")
 
-	r.applyOverlay(observeVMIs, "vmi", "vmi/observed-addresses")
+	r.applyOverlay(r.chartConfigPatch(observeVMIs), "vmi", "vmi/observed-addresses")
 	r.agentReady()
 	r.wait("the guest's address", func() error {
 		r.exec(pod.Name, "/bin/sh", "-c", "/bin/busybox arping -c 1 -w 1 -I tap1 10.0.15.15; true")

@@ -33,15 +33,6 @@ import (
 
 const vmName = "web"
 
-// publishes is the kustomize patch that sets vmi.mode.
-const publishes = `patches:
-  - patch: |
-      apiVersion: v1
-      kind: ConfigMap
-      metadata: {name: weft-agent, namespace: kube-system}
-      data: {agent.yaml: "vmi: {mode: publish}"}
-`
-
 // vmObject is a VMI template that takes a namespace, node and pod UID.
 const vmObject = `
 apiVersion: kubevirt.io/v1
@@ -75,7 +66,7 @@ func TestVirtualMachine(t *testing.T) {
 	nics := []guest.NIC{{Name: "default", MAC: "02:00:00:00:00:01"}, {Name: "red", MAC: "02:00:00:00:00:02"}}
 	starting := fmt.Sprintf(vmObject, r.ns, r.node.Name, "none")
 	pod := r.launcherWith(vmi.Annotations(t, starting, nil), nics...)
-	r.overlaid(publishes, "vmi", "vmi/publish") // libvirt starts meanwhile
+	r.overlaid(r.chartConfigPatch("--set=vmi.mode=publish"), "vmi", "vmi/publish") // libvirt starts meanwhile
 	r.agentReady()
 	pod = r.running(pod.Name)
 	// virt-controller revises the annotations of a ready launcher before it fills in the status.
