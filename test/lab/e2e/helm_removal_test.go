@@ -67,3 +67,18 @@ func TestHelmRemoval(t *testing.T) {
 		t.Errorf("files remain on the node:\n%s", left)
 	}
 }
+
+// doctor names a node that a selector excluded after the installation, and the page's command reaches it.
+func TestRemovalFromExcludedNode(t *testing.T) {
+	needs(t, twoNodes)
+	r := newChartRig(t)
+	excluded := r.at(r.cp.Nodes()[1])
+	r.run(manual.Command(t, "install.md", "helm install"))
+	excluded.agentReady()
+	r.helm("upgrade", "--reuse-values", `--set=agent.nodeSelector.kubernetes\.io/hostname=`+r.node.Name)
+	r.withdraw()
+	r.prints("weft doctor --cluster", "warn … the removal does not reach "+excluded.node.Name+", …")
+	has(t, excluded.file(publishedConf), "weft-cni")
+	r.run(manual.Command(t, "operations/remove.md", "agent.nodeSelector=null"))
+	r.finishRemoval()
+}

@@ -18,7 +18,7 @@ import (
 func TestClaimAddresses(t *testing.T) {
 	needs(t, muchTime)
 	r := newRig(t)
-	if _, err := r.node.Exec(t.Context(), "sh", "-c", "ip link add weft-try type dummy && ip link delete weft-try"); err != nil {
+	if !r.hasDummyLinks() {
 		t.Skip("needs a kernel with dummy links: TestWorkloadClaims runs this with VFs")
 	}
 	r.withDriver("ipam")

@@ -156,7 +156,7 @@ func TestNetworkDriver(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	if _, err := r.node.Exec(t.Context(), "sh", "-c", "ip link add weft-try type dummy && ip link delete weft-try"); err != nil {
+	if !r.hasDummyLinks() {
 		r.condition("Ready", "False", "dummy", "not supported")
 		r.eventOf("default-scheduler", "claims", "cannot allocate all claims")
 		r.step("the pod waits: this kernel has no dummy links")
@@ -173,6 +173,12 @@ func TestNetworkDriver(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.offers(0)
+}
+
+// hasDummyLinks reports whether the node's kernel can create them.
+func (r *rig) hasDummyLinks() bool {
+	_, err := r.node.Exec(r.ctx(), "sh", "-c", "ip link add weft-try type dummy && ip link delete weft-try")
+	return err == nil
 }
 
 // hasDevice waits until the pod runs with its device, and the tables show it.

@@ -1,0 +1,134 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/lab/image"
+	"github.com/weftnet/weft/test/manual"
+)
+
+const nodeDoctor = "kubectl -n kube-system exec daemonset/weft-agent -- /weft doctor"
+
+// The guide's commands work from the switch to the removal. Of Cilium's driver, the cluster has only the CRDs
+// and a node config; TestDRAFromCilium covers its claims.
+func TestCiliumMigrationGuide(t *testing.T) {
+	needs(t, muchTime)
+	r := newChartRig(t)
+	lab.InstallCRDs(t)
+	lab.Apply(t, fmt.Sprintf(nodeConfig, r.node.Name, r.hasDummyLinks()))
+	t.Cleanup(func() {
+		_, err := r.sh.Run(r.ctx(), "kubectl delete --ignore-not-found deviceclass/weft-e2e ndnc/"+r.node.Name)
+		succeeds(t, err)
+	})
+
+	r.step("on a fresh cluster")
+	r.run(manual.Command(t, "migrate/cilium.md", "helm install"))
+	r.healthyWithoutCNI()
+	r.useDriverAndRollBack()
+	r.withdraw()
+	r.finishRemoval()
+
+	r.step("on an installed Weft")
+	r.run(manual.Command(t, "install.md", "helm install"))
+	r.turnOffCNITooEarly()
+	r.run(manual.Command(t, "migrate/cilium.md", "--wait --set networkDriver.enabled=true"))
+	r.healthyWithoutCNI()
+	r.useDriverAndRollBack()
+	r.withdraw()
+	r.finishRemoval()
+}
+
+// newChartRig returns a cluster whose runtimes do not call Weft. It has no Services.
+func newChartRig(t *testing.T) *manualRig {
+	t.Helper()
+	r := &manualRig{rig: newRig(t)}
+	r.sh = lab.NewShell(t, r.ns)
+	r.withoutManifests()
+	r.uninstallAtEnd()
+	for _, node := range r.cp.Nodes() {
+		r.at(node).shell("rm " + confDir + "/*weft.conflist")
+	}
+	return r
+}
+
+// turnOffCNITooEarly sets the value without a withdrawal, and then follows doctor's remedy.
+func (r *manualRig) turnOffCNITooEarly() {
+	r.run("kubectl -n kube-system rollout status daemonset/weft-agent")
+	r.nad("bridge", bridgeConfig)
+	r.create("plain", "")
+	r.create("attached", "bridge")
+	r.hasNetworks(r.running("plain", "attached"), 1)
+	r.helm("upgrade", "--reuse-values", "--set=agent.config.cni.enabled=false")
+	for _, doctor := range []string{"weft doctor --cluster", nodeDoctor} {
+		r.prints(doctor, "fault … 00-weft.conflist still makes the runtime call Weft…\n…remove.md#turn-off-only-cni")
+	}
+	r.withdraw()
+	r.prints(manual.Command(r.t, "operations/remove.md", "kubectl -n kube-system logs"), "waiting for pod …/attached…")
+	r.remove("attached")
+	r.run(manual.Code(r.t, "operations/remove.md", "agent.config.cni.enabled=false"))
+	r.wait("the deleted pod's addresses to be released", func() error { return r.leftovers(r.get("plain")) })
+	r.remove("plain")
+	r.deleteNAD("bridge")
+}
+
+func (r *manualRig) healthyWithoutCNI() {
+	r.t.Helper()
+	for _, doctor := range []string{"weft doctor --cluster", nodeDoctor} {
+		r.wait(doctor+" to find nothing", func() error {
+			out, err := r.attempt(doctor)
+			if strings.Contains("\n"+out, "\nwarn") {
+				return fmt.Errorf("it warns:\n%s", out)
+			}
+			return err
+		})
+	}
+	r.run(manual.Command(r.t, "install.md", "helm test"))
+	r.hasNoConflist()
+}
+
+func (r *manualRig) useDriverAndRollBack() {
+	r.t.Helper()
+	r.prints(manual.Command(r.t, "migrate/cilium.md", "kubectl get ndnc -o wide"), r.node.Name+" … True True …")
+	listClaims := manual.Command(r.t, "migrate/cilium.md", "get claims")
+	if r.hasDummyLinks() {
+		r.pipe(fmt.Sprintf(dummyClaim, image.BusyboxName), "kubectl apply -f -")
+		r.hasDevice("claims")
+		has(r.t, r.run(listClaims), "trial0")
+		r.remove("claims")
+		r.prints("kubectl get resourceclaims", "No resources found…")
+	} else {
+		r.step("this kernel has no dummy links; TestMachine claims a VF with these values")
+		r.offers(1)
+		r.run(listClaims)
+	}
+	r.run(manual.Command(r.t, "migrate/cilium.md", "networkDriver.enabled=false"))
+	r.offers(0)
+	r.healthyWithoutCNI()
+}
+
+func (r *manualRig) withdraw() {
+	r.t.Helper()
+	r.run(manual.Command(r.t, "operations/remove.md", "helm upgrade"))
+}
+
+func (r *manualRig) finishRemoval() {
+	r.t.Helper()
+	r.run(manual.Code(r.t, "operations/remove.md", "helm uninstall"))
+	r.agentsGone()
+	r.hasNoConflist()
+}
+
+func (r *manualRig) hasNoConflist() {
+	r.t.Helper()
+	for _, node := range r.cp.Nodes() {
+		if files := r.at(node).shell("ls -A " + confDir); strings.Contains(files, "weft") {
+			r.t.Errorf("node %s has Weft's conflist:\n%s", node.Name, files)
+		}
+	}
+}
