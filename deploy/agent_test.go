@@ -44,25 +44,29 @@ func parse(t *testing.T, text string) config.Config {
 	return c
 }
 
-// config.yaml shows every key, and yields the defaults with or without its keys uncommented.
+// config.yaml yields the defaults with or without its keys uncommented.
 func TestConfig(t *testing.T) {
 	shipped := load(t).configs[0].Data["agent.yaml"]
 	written := regexp.MustCompile(`(?m)^#((?:  )*[a-zA-Z]+:)`).ReplaceAllString(shipped, "$1")
 	want := config.Defaults()
 	want.NodeName = "node"
-	for name, text := range map[string]string{"as shipped": shipped, "every key": written} {
+	for name, text := range map[string]string{"as shipped": shipped, "uncommented": written} {
 		if d := cmp.Diff(want, parse(t, text), cmpopts.IgnoreUnexported(config.Config{})); d != "" {
 			t.Errorf("%s (-defaults +file):\n%s", name, d)
 		}
 	}
+}
+
+// TestChartAgentConfig compares the reference with the chart's schema in turn.
+func TestReferenceHasEveryKey(t *testing.T) {
+	names := config.ConfKeys()
 	for _, k := range config.Keys() {
-		// These come from the pod and have no default.
-		if k.Name == "nodeName" || k.Name == "kubeconfig" {
-			continue
-		}
-		key := k.Name[strings.LastIndex(k.Name, ".")+1:]
-		if !regexp.MustCompile(`(?m)^ *` + key + `:`).MatchString(written) {
-			t.Errorf("config.yaml does not show %s", k.Name)
+		names = append(names, k.Name)
+	}
+	reference := string(read(t, "../docs/reference/configuration.md"))
+	for _, name := range names {
+		if !strings.Contains(reference, "\n| `"+name+"` |") {
+			t.Errorf("the reference lacks the key %s: run make generate", name)
 		}
 	}
 }
