@@ -55,7 +55,9 @@ func (f *Follower) SetStatus(ctx context.Context, of *v2alpha1.CiliumNetworkDriv
 		f.reported, f.reportedUID = now.Status.Conditions, string(of.UID)
 	}
 	conditions = withTransitionTimes(conditions, f.reported)
-	if !noConditions && !containsAll(now.Status.Conditions, conditions) {
+	// The cache may not show the last write yet.
+	stored := containsAll(now.Status.Conditions, conditions) && containsAll(f.reported, conditions)
+	if !noConditions && !stored {
 		gone, err := f.write(ctx, of, conditions)
 		if err != nil {
 			return fmt.Errorf("write status of %s: %w", f.object(), err)

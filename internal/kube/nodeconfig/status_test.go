@@ -240,3 +240,23 @@ func TestEventsAreBounded(t *testing.T) {
 		t.Errorf("%d events", n)
 	}
 }
+
+// A starting agent writes Unknown and then True, while its cache can still show the previous agent's True.
+func TestSetStatusWhileTheWatchLags(t *testing.T) {
+	server := kubetest.New(t)
+	f, c := following(t, server)
+	set(t, server, f, c, accepted("True", "Valid", ""))
+	for _, verb := range []string{"list", "watch"} {
+		server.Inject(kubetest.Fault{Verb: verb, Resource: resource, Status: 500})
+	}
+	server.EndWatches()
+	eventually.True(t, "the watch to end", func() bool { return server.Watches(resource) == 0 })
+	for _, want := range []metav1.ConditionStatus{"Unknown", "True"} {
+		if err := f.SetStatus(t.Context(), c, accepted(want, "Valid", "")); err != nil {
+			t.Fatal(err)
+		}
+		if got := conditions(t, server)[0].Status; got != want {
+			t.Errorf("the status is %s, want %s", got, want)
+		}
+	}
+}
