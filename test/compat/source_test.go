@@ -38,7 +38,7 @@ func sourceSurface(t *testing.T) (items []string) {
 				matches("key ", `"((?:[a-z0-9.]+\.(?:cncf|cilium)|weftnet\.github|v1\.multus-cni)\.io/[a-z][\w-]+)"`, text),
 				matches("key weftnet.github.io/", `\bGroup \+ "/([\w-]+)"`, text),
 				matches("field-manager ", `Manager += "(weft[a-z-]*)"`, text),
-				matches("env ", `(?:[gG]etenv\(|: +)"([A-Z]+_[A-Z_]+|KUBECONFIG)"`, text),
+				matches("env ", `(?:[gG]etenv\(|withEnv\(|: +)"([A-Z]+_[A-Z_]+|KUBECONFIG)"`, text),
 				matches("cni-code ", `(?m)^\t\w+ +Code = (\d+)`, text),
 				matches("metric ", `"(weft_[a-z0-9_]+)"`, text),
 				matches("route ", `"((?:GET|POST) /[^"]*)"`, text),
