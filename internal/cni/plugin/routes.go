@@ -182,6 +182,9 @@ func (c *change) restoreFamily(ns *kernel.Netns, i int, d displaced) error {
 	if err := ns.RestoreDefaultRoutes(d.family(), d.Routes, a.IfName); err != nil {
 		return routeError(&a.Attachment, "default-route", err)
 	}
+	if err := c.restorePreference(ns, i, d.family()); err != nil {
+		return err
+	}
 	if taken {
 		return nil
 	}
@@ -191,6 +194,23 @@ func (c *change) restoreFamily(ns *kernel.Netns, i int, d displaced) error {
 		}
 	}
 	return c.restoreResults(i, d)
+}
+
+// restorePreference sets the IPv6 default route again if it is the request of an attachment other than i. A saved
+// route lacks the preference by which a requested one wins over router advertisements.
+func (c *change) restorePreference(ns *kernel.Netns, i int, family kernel.Family) error {
+	if family != kernel.IPv6 {
+		return nil
+	}
+	for j := range c.s.Attachments {
+		if b := &c.s.Attachments[j]; j != i && b.Present(true) && c.hasDefault(ns, j, family) {
+			gw := b.Gateways[slices.IndexFunc(b.Gateways, func(gw netip.Addr) bool { return kernel.FamilyOf(gw) == family })]
+			if err := ns.SetDefaultRoute(b.IfName, gw); err != nil {
+				return routeError(&b.Attachment, "default-route "+gw.String(), err)
+			}
+		}
+	}
+	return nil
 }
 
 // transferSaved passes the routes that i saved to any attachment that has since replaced i's default

@@ -49,7 +49,7 @@ type SavedHop struct {
 
 // SaveDefaultRoutes returns DefaultRoutes in the form that RestoreDefaultRoutes takes.
 func (n *Netns) SaveDefaultRoutes(family Family) ([]SavedRoute, error) {
-	own, _, err := n.defaults(family)
+	own, err := n.DefaultRoutes(family)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ func (n *Netns) RestoreDefaultRoutes(family Family, saved []SavedRoute, instead 
 			return fmt.Errorf("restore %s default route %+v: %w", family, s.Hops, err)
 		}
 	}
-	own, _, err := n.defaults(family)
+	own, err := n.DefaultRoutes(family)
 	if err != nil {
 		return err
 	}
@@ -119,16 +119,15 @@ func (n *Netns) RestoreDefaultRoutes(family Family, saved []SavedRoute, instead 
 		if !r.onlyThrough(instead) {
 			continue
 		}
-		// ESRCH means that it is already gone.
-		if err := n.handle.RouteDel(r.forDeletion()); err != nil && !errors.Is(err, unix.ESRCH) {
-			return fmt.Errorf("delete %v: %w", r, err)
+		if err := n.deleteDefault(r); err != nil {
+			return err
 		}
 	}
 	return n.verifyRestored(family, want)
 }
 
 func (n *Netns) verifyRestored(family Family, want []SavedRoute) error {
-	own, _, err := n.defaults(family)
+	own, err := n.DefaultRoutes(family)
 	if err != nil {
 		return err
 	}
@@ -152,21 +151,16 @@ func (s SavedRoute) same(r Route) bool {
 
 // restoreDefault restores one route, atomically replacing the route that displaced it.
 func (n *Netns) restoreDefault(family Family, s SavedRoute, index map[string]int, instead string) error {
-	own, _, err := n.defaults(family)
+	own, err := n.DefaultRoutes(family)
 	if err != nil || slices.ContainsFunc(own, s.same) {
 		return err
 	}
-	put, rivals := n.handle.RouteAppend, 0
-	for _, r := range own {
-		if r.Metric != s.Metric || r.route.Tos != s.TOS {
-			continue
-		}
-		rivals++
-		if r.onlyThrough(instead) && rivals == 1 {
-			put = n.handle.RouteReplace
-		} else {
-			put = n.handle.RouteAppend
-		}
+	rivals := slices.DeleteFunc(own, func(r Route) bool { return r.Metric != s.Metric || r.route.Tos != s.TOS })
+	put := n.handle.RouteAppend
+	// Without a rival, replacing puts the route before the advertised ones, which would otherwise win. The
+	// one that it replaces returns with the next advertisement.
+	if len(rivals) == 0 || (len(rivals) == 1 && rivals[0].onlyThrough(instead)) {
+		put = n.handle.RouteReplace
 	}
 	if err := put(s.route(family, index)); err != nil && !errors.Is(err, unix.EEXIST) {
 		return err
