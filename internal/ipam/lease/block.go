@@ -30,12 +30,12 @@ func (p place) block() place { return place{p.space, blockOf(p.addr).Addr()} }
 
 // block is the result of one list, updated with this node's later writes.
 type block struct {
-	serial  uint64
-	loaded  chan struct{}
-	expires time.Time // zero while loading, and after a failure
-	version string
+	serial  uint64               // a list that started later has a higher one
+	loaded  chan struct{}        // closed when the list ends
+	expires time.Time            // zero while loading, and after a failure
+	version string               // of the store
 	listed  [1 << blockBits]bool // what the list showed
-	taken   [1 << blockBits]bool
+	taken   [1 << blockBits]bool // the same, with this node's later writes
 }
 
 func offset(addr netip.Addr) int {
@@ -45,6 +45,9 @@ func offset(addr netip.Addr) int {
 
 func (b *block) has(offset int) bool { return b != nil && b.taken[offset] }
 
+// complete reports whether the list has succeeded.
+func (b *block) complete() bool { return b != nil && !b.expires.IsZero() }
+
 // listFailure is the result of the last list, if that failed.
 type listFailure struct {
 	err   error
@@ -52,12 +55,14 @@ type listFailure struct {
 	pause wake.Backoff
 }
 
-// load returns a list of a block whose serial is above after. Concurrent searches share one request.
+// load returns the block that starts at an address. It lists the block again unless the last list has a
+// serial above after. Concurrent searches share one request.
 func (p *picker) load(ctx context.Context, at place, after uint64) (*block, error) {
 	for {
 		p.mu.Lock()
 		b := p.blocks[at]
-		if b == nil || b.serial <= after && !b.expires.IsZero() {
+		tooOld := b.complete() && b.serial <= after
+		if b == nil || tooOld {
 			if failure := p.failure; p.sched.now().Before(failure.until) {
 				p.mu.Unlock()
 				return nil, fmt.Errorf("waiting after a failed list: %w", failure.err)
@@ -73,7 +78,7 @@ func (p *picker) load(ctx context.Context, at place, after uint64) (*block, erro
 			return nil, fmt.Errorf("list addressleases: %w", ctx.Err())
 		}
 		// Another search's list may have failed, or have started too early for this one. The next round replaces it.
-		if b.serial > after && !b.expires.IsZero() {
+		if b.complete() && b.serial > after {
 			return b, nil
 		}
 	}

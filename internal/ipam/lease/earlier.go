@@ -11,11 +11,10 @@ import (
 	"strings"
 
 	"github.com/weftnet/weft/api/v1alpha1"
-	"github.com/weftnet/weft/internal/ipam"
 )
 
-// standsInFor is the annotation that lists the addresses which a lease's claim had, latest first, and which
-// the network did not allow on the pod's node when the lease was created.
+// A claim gets a new address if the network does not allow its old one on the pod's node. The new lease's
+// annotation standsInFor lists the old addresses, latest first, so that the claim can return to them.
 const standsInFor = v1alpha1.Group + "/stands-in-for"
 
 // Earlier returns the addresses that the lease's workload gets back once its network allows them again.
@@ -26,15 +25,16 @@ func Earlier(l *Lease) (addrs []netip.Addr) {
 	return addrs
 }
 
-// displaced returns the value of standsInFor for a new address of a claim. It leaves out the addresses
-// that the pod gives up of its own accord, by a request.
+// displaced returns the value of standsInFor for a new address of a claim. It is empty if the pod requested
+// the new address, because the pod then does not want the old one back.
 func displaced(c Claim, s *assignment) string {
 	if s.from.Requested.IsValid() {
 		return ""
 	}
 	var texts []string
 	for _, addr := range c.Addresses() {
-		if addr.BitLen() == s.from.Subnet.Addr().BitLen() && !slices.ContainsFunc(s.request.Ranges, func(r ipam.Range) bool { return r.Contains(addr) }) {
+		sameFamily := addr.BitLen() == s.from.Subnet.Addr().BitLen()
+		if sameFamily && !inRanges(s.request.Ranges, addr) {
 			texts = append(texts, addr.String())
 		}
 	}
@@ -59,7 +59,8 @@ func (k *claimKeeper) preferEarlier(ctx context.Context, c Claim, assignments []
 	return nil
 }
 
-// earliest follows standsInFor from addr through those of others that the claim still has the lease of.
+// earliest follows standsInFor from lease to lease, starting at addr and visiting only addresses in others.
+// It returns the last address whose lease still belongs to the claim.
 func (k *claimKeeper) earliest(ctx context.Context, c Claim, space string, addr netip.Addr, others []netip.Addr) (netip.Addr, error) {
 	best := addr
 	for {

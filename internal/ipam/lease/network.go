@@ -67,13 +67,14 @@ func ParseNetwork(name, config string) Network {
 		return Network{Name: name}
 	}
 	c := all[0]
-	if c.Space == "" && (c.Path != "" || c.Type != ipam.Type) {
+	readsNodeFile := c.Path != "" || c.Type != ipam.Type // which may set any key that the NAD omits
+	if c.Space == "" && readsNodeFile {
 		return Network{Name: name}
 	}
 	var named struct{ Name string }
 	_ = json.Unmarshal([]byte(config), &named) // the name is optional
 	_, base, _ := strings.Cut(name, "/")
-	keeps := c.Sticky || c.Path != "" || c.Type != ipam.Type || strings.Contains(strings.ToLower(config), "allowpersistentips")
+	keeps := c.Sticky || readsNodeFile || strings.Contains(strings.ToLower(config), "allowpersistentips")
 	n := Network{Name: name, CNIName: cmp.Or(named.Name, base), Type: c.Type, Space: c.Space, Ranges: c.Ranges, Static: c.Static, Keeps: keeps, Sticky: c.Sticky}
 	if len(c.Selectors()) > 0 {
 		n.ByNode = c
@@ -98,7 +99,10 @@ func (a *Allocator) SetNetwork(n Network) {
 	now := a.sched.now()
 	old, seen := a.networks[n.Name]
 	next := watchedNetwork{Network: n, edited: old.edited, former: old.former}
-	if seen && n.Type != "" && (n.Type != old.Type || n.Space != old.Space) {
+	leased := n.Type != ""
+	moved := leased && (n.Type != old.Type || n.Space != old.Space)
+	staticChanged := leased && !slices.Equal(n.Static, old.Static)
+	if seen && moved {
 		next.edited = now
 		next.former = old.Space
 		a.editedAt = now
@@ -109,7 +113,7 @@ func (a *Allocator) SetNetwork(n Network) {
 		a.editedAt = now
 		a.healer.restoreIn(restoreDelay)
 	}
-	if n.Type != "" && (n.Type != old.Type || n.Space != old.Space || !slices.Equal(n.Static, old.Static)) {
+	if moved || staticChanged {
 		a.healer.restoreIn(restoreDelay)
 	}
 }

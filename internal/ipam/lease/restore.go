@@ -4,7 +4,6 @@
 package lease
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,8 +13,8 @@ import (
 	"github.com/weftnet/weft/internal/ipam"
 )
 
-// errSettled means that a lease accounts for an interface without a holder of this node: the interface
-// has declined the address and is being removed, or holds it under the node's former name.
+// errSettled means that a lease is right to lack this node's holder. Either the interface has declined the
+// address and is being removed, or it holds the address under the node's former name.
 var errSettled = errors.New("the lease needs no repair")
 
 // readUses returns the addresses in the node's records that must have a lease, in their networks'
@@ -53,9 +52,13 @@ func (a *Allocator) readUsesOnce(ctx context.Context) {
 // needsLease is false for an address from another IPAM plugin that its network still uses, and for one
 // that the network gives to every pod. The caller holds mu.
 func (a *Allocator) needsLease(u Use) bool {
+	if !u.Unleased {
+		return true
+	}
 	n := a.networks[u.Request.Network]
 	addr := u.Result.Addresses[0].Address.Addr()
-	return !u.Unleased || n.Type == ipam.Type && !slices.ContainsFunc(n.Static, func(s ipam.Address) bool { return s.Address.Addr() == addr })
+	static := slices.ContainsFunc(n.Static, func(s ipam.Address) bool { return s.Address.Addr() == addr })
+	return n.Type == ipam.Type && !static
 }
 
 // checkOwn returns an error if an interface of this node has addr: ErrExists if the address has its
@@ -69,7 +72,12 @@ func (a *Allocator) checkOwn(ctx context.Context, s *assignment, addr netip.Addr
 	a.mu.Lock()
 	for _, u := range a.recorded {
 		i := slices.IndexFunc(u.Result.Addresses, func(got ipam.Address) bool { return got.Address.Addr() == addr })
-		if i >= 0 && (u.Request.Network == s.request.Network || u.Request.Space == s.request.Space && a.needsLease(u)) {
+		if i < 0 {
+			continue
+		}
+		sameNetwork := u.Request.Network == s.request.Network
+		sameSpace := u.Request.Space == s.request.Space && a.needsLease(u)
+		if sameNetwork || sameSpace {
 			holders = append(holders, a.holder(s.holder.Journal, u.Owner, &u.Request, i))
 		}
 	}
@@ -79,8 +87,12 @@ func (a *Allocator) checkOwn(ctx context.Context, s *assignment, addr netip.Addr
 	if len(holders) == 0 {
 		return nil
 	}
-	if _, err := a.cfg.Store.Get(ctx, name); !errors.Is(err, ErrMissing) {
-		return cmp.Or(err, ErrExists)
+	_, err := a.cfg.Store.Get(ctx, name)
+	if err == nil {
+		return ErrExists
+	}
+	if !errors.Is(err, ErrMissing) {
+		return err
 	}
 	a.healer.relistIn(restoreDelay)
 	return fmt.Errorf("%w: another interface on node %s has %s; its lease is being recreated", ErrInUse, a.cfg.Node, addr)
@@ -94,9 +106,13 @@ func (a *Allocator) Verify(ctx context.Context, u Use) error {
 		return err
 	}
 	u.Request = requests[0]
-	return cmp.Or(a.verify(ctx, u, false), a.checkEdits(requests, edited))
+	if err := a.verify(ctx, u, false); err != nil {
+		return err
+	}
+	return a.checkEdits(requests, edited)
 }
 
+// verify joins the lease of each of a use's addresses. running means that the interface has them already.
 func (a *Allocator) verify(ctx context.Context, u Use, running bool) error {
 	r := &u.Request
 	if err := validate(u.Owner, []ipam.Request{*r}); err != nil {
@@ -116,7 +132,7 @@ func (a *Allocator) verify(ctx context.Context, u Use, running bool) error {
 	}
 	defer a.recheck(u.Record)
 	assignments := a.assignments(journal, u.Owner, r)
-	return errors.Join(a.sched.each(len(assignments), func(i int) error {
+	errs := a.sched.each(len(assignments), func(i int) error {
 		s := assignments[i]
 		addr := u.Result.Addresses[i].Address.Addr()
 		s.from.Requested = addr
@@ -129,5 +145,6 @@ func (a *Allocator) verify(ctx context.Context, u Use, running bool) error {
 			return fmt.Errorf("verify the address of %s on network %s: %w", r.Interface, r.Network, err)
 		}
 		return nil
-	})...)
+	})
+	return errors.Join(errs...)
 }

@@ -18,10 +18,12 @@ import (
 var errUnclaimed = errors.New("cannot keep a running pod's addresses in an IPAMClaim")
 
 // claimRunning gives IPAMClaims the addresses that workloads got before their networks became sticky.
+// One pod's failure does not stop the others.
 func (k *claimKeeper) claimRunning(ctx context.Context, uses []Use) (first error) {
 	for _, u := range uses {
 		n := k.node.network(u.Request.Network)
-		if !n.Sticky || u.Request.Claim != "" || !u.Request.VM && !hasOrdinal(u.Pod.Name) {
+		hasStableName := u.Request.VM || hasOrdinal(u.Pod.Name)
+		if !n.Sticky || u.Request.Claim != "" || !hasStableName {
 			continue
 		}
 		held := k.node.holds(func(h *hold) bool { return slices.Contains(u.Request.Tokens, h.holder.Token) && h.claimable(n) })
@@ -38,8 +40,11 @@ func (k *claimKeeper) claimRunning(ctx context.Context, uses []Use) (first error
 // claimable reports whether the agent may give the lease a claim, which it may not while a VM migrates. The
 // caller holds Allocator.mu.
 func (h *hold) claimable(n Network) bool {
-	l := h.lease.Spec
-	return !h.lost && l.Claim == nil && len(l.Holders) == 1 && l.Space == n.Space && ipam.CheckClaimAddress(n.Ranges, h.addr) == nil
+	spec := h.lease.Spec
+	if h.lost || spec.Claim != nil || len(spec.Holders) != 1 {
+		return false
+	}
+	return spec.Space == n.Space && ipam.CheckClaimAddress(n.Ranges, h.addr) == nil
 }
 
 // claimHeld writes the claim before the leases, so that a lease without a claim shows that work is left.

@@ -23,12 +23,22 @@ type spaceList struct {
 	err     error
 }
 
-// otherSpaces asks once per network and edit, and again while there are some. Concurrent calls share the request.
+// validFor reports whether the list can be reused for a network whose space is current. An empty list does not
+// expire, because only an edit adds a space. The caller holds Allocator.mu.
+func (list *spaceList) validFor(current string, now time.Time) bool {
+	if list == nil || list.current != current || list.err != nil {
+		return false
+	}
+	return len(list.others) == 0 || now.Sub(list.asked) <= memoryTime
+}
+
+// otherSpaces returns the earlier spaces in which a request's network still has leases. Concurrent calls
+// share one request to the store.
 func (a *Allocator) otherSpaces(ctx context.Context, r *ipam.Request) ([]string, error) {
 	for {
 		a.mu.Lock()
 		list := a.spaces[r.Network]
-		if list == nil || list.current != r.Space || list.err != nil || len(list.others) > 0 && a.sched.now().Sub(list.asked) > memoryTime {
+		if !list.validFor(r.Space, a.sched.now()) {
 			list = &spaceList{current: r.Space, asked: a.sched.now(), loaded: make(chan struct{})}
 			a.spaces[r.Network] = list
 			a.mu.Unlock()
@@ -64,8 +74,8 @@ func (a *Allocator) neighbourSpaces(r *ipam.Request, addr netip.Addr) (spaces []
 	own := a.networks[r.Network]
 	related := func(space string) bool { return space == "" || r.Space == "" || slices.Contains(recent(own), space) }
 	for _, n := range a.networks {
-		if n.Segment == own.Segment && n.Segment != "" && n.Name != own.Name && slices.ContainsFunc(recent(n), related) &&
-			slices.ContainsFunc(n.Ranges, func(from ipam.Range) bool { return from.InSubnet(addr) }) {
+		neighbour := n.Name != own.Name && n.Segment != "" && n.Segment == own.Segment
+		if neighbour && slices.ContainsFunc(recent(n), related) && inSubnets(n.Ranges, addr) {
 			spaces = append(spaces, recent(n)...)
 		}
 	}
@@ -91,19 +101,27 @@ func (a *Allocator) checkSpaces(ctx context.Context, s *assignment, addr netip.A
 		if space == s.request.Space {
 			continue
 		}
-		l, err := a.cfg.Store.Get(ctx, Name(space, addr))
-		switch {
-		case err != nil:
-		case l.Spec.Network == s.request.Network:
-			_, err = a.admit(ctx, s, l)
-		case s.picking:
-			if _, apart := a.apart(s.request.Network, l.Spec.Network); !apart {
-				err = ErrInUse
-			}
-		}
+		err := a.checkSpace(ctx, s, addr, space)
 		if err != nil && !errors.Is(err, ErrMissing) {
 			return err
 		}
+	}
+	return nil
+}
+
+// checkSpace returns ErrInUse if the lease of addr in another space conflicts with the assignment, and
+// ErrMissing if there is no such lease.
+func (a *Allocator) checkSpace(ctx context.Context, s *assignment, addr netip.Addr, space string) error {
+	l, err := a.cfg.Store.Get(ctx, Name(space, addr))
+	if err != nil {
+		return err
+	}
+	if l.Spec.Network == s.request.Network {
+		_, err := a.admit(ctx, s, l)
+		return err
+	}
+	if _, apart := a.apart(s.request.Network, l.Spec.Network); s.picking && !apart {
+		return ErrInUse
 	}
 	return nil
 }

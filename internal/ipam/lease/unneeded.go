@@ -38,7 +38,7 @@ func Unneeded(l *Lease) bool {
 // Wanted reports whether another pod waits for an unneeded address.
 func Wanted(l *Lease) bool { return Unneeded(l) && l.Annotations[wantedBy] != "" }
 
-// WithUnneeded returns a copy of l for which Unneeded has the given result, and that nobody wants.
+// WithUnneeded returns a copy of l that is labelled as unneeded or not. It also removes wantedBy.
 func WithUnneeded(l *Lease, unneeded bool) *Lease {
 	next := withHolders(l, l.Spec.Holders)
 	next.Annotations = maps.Clone(l.Annotations)
@@ -59,8 +59,8 @@ func withAnnotation(l *Lease, key, value string) *Lease {
 	return &next
 }
 
-// unblock looks among the addresses that IPAMClaims keep for one that an assignment may have. cause is the
-// outcome of its allocation, and is returned if there is none.
+// unblock rescues an allocation that failed with cause, if idle IPAMClaims are in its way. It first tries the
+// workload's own claims, and then asks the operator for an unneeded address. If neither helps, it returns cause.
 func (k *claimKeeper) unblock(ctx context.Context, s *assignment, cause error) error {
 	rival, _ := errors.AsType[inUseError](cause)
 	kept := rival.lease != nil && rival.lease.Spec.Claim != nil && len(rival.lease.Spec.Holders) == 0
@@ -74,7 +74,7 @@ func (k *claimKeeper) unblock(ctx context.Context, s *assignment, cause error) e
 	var candidates []*Lease
 	if kept {
 		candidates = []*Lease{rival.lease}
-	} else if !full.remembered { // so these lists back off as the searches do
+	} else if !full.remembered { // this list is made no more often than a search
 		candidates, _ = k.store.Unneeded(ctx) // after an error, the range is full until the next search
 	}
 	l := k.askFor(ctx, s, candidates)
@@ -89,9 +89,14 @@ func (k *claimKeeper) unblock(ctx context.Context, s *assignment, cause error) e
 
 // mayTake reports whether l is unneeded and has an address for the assignment.
 func (a *assignment) mayTake(l *Lease) bool {
+	if !Unneeded(l) || len(l.Spec.Holders) > 0 || l.Spec.Space != a.request.Space {
+		return false
+	}
 	addr := addressOf(l.Name)
-	suits := addr == a.from.Requested || !a.from.Requested.IsValid() && a.pickable.Contains(addr)
-	return Unneeded(l) && len(l.Spec.Holders) == 0 && l.Spec.Space == a.request.Space && suits
+	if addr == a.from.Requested {
+		return true
+	}
+	return !a.from.Requested.IsValid() && a.pickable.Contains(addr)
 }
 
 // askFor asks the operator to free one of the leases, and returns it, or nil. An interface that has asked

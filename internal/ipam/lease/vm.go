@@ -54,7 +54,8 @@ func (a *Allocator) findGuestAddresses(ctx context.Context, pod Reference, assig
 func (g guestAddress) suits(r *ipam.Request, from ipam.Range, renamed bool) bool {
 	addr := addressOf(g.lease.Name)
 	sameNetwork := g.lease.Spec.Network == r.Network
-	if !r.VM || from.Outside || !from.InSubnet(addr) || from.Requested.IsValid() && from.Requested != addr {
+	requestsAnother := from.Requested.IsValid() && from.Requested != addr
+	if !r.VM || from.Outside || !from.InSubnet(addr) || requestsAnother {
 		return false
 	}
 	if renamed {

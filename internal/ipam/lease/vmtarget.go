@@ -16,7 +16,7 @@ import (
 var ErrNotKept = errors.New("the migrating VM does not keep its address")
 
 // checkZone refuses a migration's target on a node whose ranges lack the subnet of one of the guest's addresses.
-// left are those that no assignment gets. The migration then fails, and the VM stays reachable on its source.
+// The migration then fails, and the VM stays reachable on its source. left are the addresses that no assignment gets.
 func (a *Allocator) checkZone(assignments []*assignment, left []guestAddress) error {
 	for _, s := range assignments {
 		r := s.request
@@ -36,8 +36,10 @@ func (a *Allocator) checkZone(assignments []*assignment, left []guestAddress) er
 func (a *assignment) strands(g guestAddress) bool {
 	r := a.request
 	addr := addressOf(g.lease.Name)
-	return g.lease.NetworkOf(g.holder) == r.Network && (g.holder.Interface == r.Interface || g.renamedTo(r)) &&
-		addr.Is4() == a.from.Subnet.Addr().Is4() && !slices.ContainsFunc(r.Ranges, func(from ipam.Range) bool { return from.InSubnet(addr) })
+	sameNetwork := g.lease.NetworkOf(g.holder) == r.Network
+	sameInterface := g.holder.Interface == r.Interface || g.renamedTo(r)
+	sameFamily := addr.Is4() == a.from.Subnet.Addr().Is4()
+	return sameNetwork && sameInterface && sameFamily && !inSubnets(r.Ranges, addr)
 }
 
 // CheckTarget compares the results of a migration's target pod with the addresses of the VM's other
@@ -58,6 +60,9 @@ func (a *Allocator) CheckTarget(ctx context.Context, pod Reference, requests []i
 	})
 	var errs []error
 	for i, r := range requests {
+		if !r.VM {
+			continue
+		}
 		for j, got := range results[i].Addresses {
 			addr := got.Address.Addr()
 			why := ""
@@ -65,7 +70,6 @@ func (a *Allocator) CheckTarget(ctx context.Context, pod Reference, requests []i
 				return g.holder.Interface == r.Interface && addressOf(g.lease.Name).Is4() == addr.Is4()
 			})
 			switch {
-			case !r.VM:
 			case old >= 0:
 				why = "the guest uses " + lost[old].lease.Spec.Address
 			case len(sources) == 0 && !r.Ranges[j].Requested.IsValid():
