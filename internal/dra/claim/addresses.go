@@ -64,27 +64,37 @@ func networkError(body record.Claim, d record.Device, err error) error {
 
 // planAddresses gives each device that needs addresses a request with new tokens. It only reads.
 func (c *Claims) planAddresses(ctx context.Context, p *claimPlan) error {
-	for i := range p.body.Devices {
-		d := &p.body.Devices[i]
-		if !needsAddresses(*d) {
+	for i, d := range p.body.Devices {
+		if !needsAddresses(d) {
 			continue
 		}
-		request, err := c.addressRequest(ctx, p.body.Namespace, *d)
-		if err == nil {
-			d.Addressing.Routes, err = routesOf(request)
+		if err := c.planLease(ctx, p, i); err != nil {
+			return networkError(p.body, d, err)
 		}
-		if err == nil && p.body.PodName == "" {
-			p.body.PodName, err = c.consumerName(ctx, p.body)
-		}
-		if err != nil {
-			return networkError(p.body, *d, err)
-		}
-		request.Interface = c.podName(p.devices[i].Manager(), p.devices[i], d.Config, d.Saved)
-		for range request.Ranges {
-			request.Tokens = append(request.Tokens, journal.NewToken())
-		}
-		d.Lease = &record.Lease{Request: request}
 	}
+	return nil
+}
+
+// planLease sets the address request and the routes of device i.
+func (c *Claims) planLease(ctx context.Context, p *claimPlan, i int) error {
+	d := &p.body.Devices[i]
+	request, err := c.addressRequest(ctx, p.body.Namespace, *d)
+	if err != nil {
+		return err
+	}
+	if d.Addressing.Routes, err = routesOf(request); err != nil {
+		return err
+	}
+	if p.body.PodName == "" {
+		if p.body.PodName, err = c.consumerName(ctx, p.body); err != nil {
+			return err
+		}
+	}
+	request.Interface = c.podName(p.devices[i].Manager(), p.devices[i], d.Config, d.Saved)
+	for range request.Ranges {
+		request.Tokens = append(request.Tokens, journal.NewToken())
+	}
+	d.Lease = &record.Lease{Request: request}
 	return nil
 }
 
@@ -105,10 +115,13 @@ func (c *Claims) addressRequest(ctx context.Context, claimNamespace string, d re
 	}
 	labels := func() (map[string]string, error) { return c.cfg.IPAM.NodeLabels(ctx) }
 	request, err := ipamnet.RequestOn(labels, namespace+"/"+name, config, d.Config)
-	if err == nil && request.Sticky && d.Config.PodIfName == "" {
-		err = ipamnet.ErrSticky
+	if err != nil {
+		return ipam.Request{}, err
 	}
-	return request, err
+	if request.Sticky && d.Config.PodIfName == "" {
+		return ipam.Request{}, ipamnet.ErrSticky
+	}
+	return request, nil
 }
 
 // routesOf decodes a network's routes. As with CNI plugins, the gateway defaults to that of the first
@@ -175,11 +188,7 @@ func (c *Claims) leaseAddresses(ctx context.Context, rec *journal.Record, body *
 			d.Addressing.Addrs = append(d.Addressing.Addrs, a.Address)
 		}
 	}
-	data, err := json.Marshal(body)
-	if err == nil {
-		err = rec.Extend(journal.Intent{PodUID: string(podOf(*body)), Boot: c.cfg.Boot, Body: data})
-	}
-	if err != nil {
+	if err := writeIntent(rec.Extend, *body, c.cfg.Boot); err != nil {
 		return fmt.Errorf("record the addresses of claim %s: %w", nameOf(*body), err)
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	resourceapi "k8s.io/api/resource/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/weftnet/weft/api/v2alpha1"
@@ -153,9 +154,13 @@ func New(cfg Config) (*Claims, error) {
 
 // podName returns a device's interface name in the pod: podIfName, or else its host name.
 func (c *Claims) podName(kind device.ManagerType, dev device.Device, config v2alpha1.DeviceConfig, saved device.Saved) string {
-	m := c.cfg.Managers[kind]
-	if _, unread := dev.(unknownDevice); config.PodIfName != "" || config.Driver != "" || m == nil || unread {
+	if config.PodIfName != "" {
 		return config.PodIfName
+	}
+	m := c.cfg.Managers[kind]
+	_, unread := dev.(unknownDevice)
+	if config.Driver != "" || m == nil || unread {
+		return ""
 	}
 	return m.HostState(dev, saved).Name
 }
@@ -194,6 +199,21 @@ func (c *Claims) Ready(pod types.UID) error {
 	return errors.Join(errs...)
 }
 
+// findClaim reads a claim from the API server. It returns nil if the claim was deleted or replaced.
+func (c *Claims) findClaim(ctx context.Context, name types.NamespacedName, uid types.UID) (*resourceapi.ResourceClaim, error) {
+	claim, err := c.cfg.API.Claim(ctx, name)
+	if apierrors.IsNotFound(err) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	if claim.UID != uid {
+		return nil, nil
+	}
+	return claim, nil
+}
+
 // acquire locks and reads a claim's record. A corrupt record is quarantined and, if enough is readable
 // to undo it, replaced with the readable part.
 func (c *Claims) acquire(ctx context.Context, uid types.UID) (*journal.Record, claimState, error) {
@@ -203,7 +223,8 @@ func (c *Claims) acquire(ctx context.Context, uid types.UID) (*journal.Record, c
 	}
 	rec, err := c.records.Acquire(ctx, key)
 	corrupt, damaged := errors.AsType[*journal.CorruptError](err)
-	if err != nil && (!damaged || rec == nil) {
+	replaced := damaged && rec != nil
+	if err != nil && !replaced {
 		return nil, claimState{}, fmt.Errorf("record of claim %s: %w", uid, err)
 	}
 	l, err := decodeState(rec.State(), c.cfg.Boot)

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/dynamic-resource-allocation/kubeletplugin"
 
@@ -208,14 +207,12 @@ func (c *Claims) reportHealth(ctx context.Context, state deviceHealth) {
 		"claim", row.Claim.String(), "device", row.DeviceName, "reason", reason, "error", state.fault)
 	c.writeLater(row.Claim, row.ClaimUID, 0)
 	c.remote.add("health "+row.DeviceName+row.ShareID, 0, func(ctx context.Context) error {
-		claim, err := c.cfg.API.Claim(ctx, row.Claim) // for the names of its pods
-		if err == nil && claim.UID == row.ClaimUID {
-			c.eventWithPods(claim, typ, reason, message)
+		claim, err := c.findClaim(ctx, row.Claim, row.ClaimUID) // for the names of its pods
+		if err != nil || claim == nil {
+			return err
 		}
-		if apierrors.IsNotFound(err) {
-			return nil
-		}
-		return err
+		c.eventWithPods(claim, typ, reason, message)
+		return nil
 	})
 }
 

@@ -4,7 +4,6 @@
 package claim
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -150,11 +149,20 @@ func driverResults(claim *resourceapi.ResourceClaim, driver string) (results []r
 		return nil
 	}
 	for _, r := range claim.Status.Allocation.Devices.Results {
-		if r.Driver == driver && (r.AdminAccess == nil || !*r.AdminAccess) {
+		adminAccess := r.AdminAccess != nil && *r.AdminAccess
+		if r.Driver == driver && !adminAccess {
 			results = append(results, r)
 		}
 	}
 	return results
+}
+
+// shareOf returns a result's share ID, or "" if it has the whole device.
+func shareOf(r resourceapi.DeviceRequestAllocationResult) string {
+	if r.ShareID == nil {
+		return ""
+	}
+	return string(*r.ShareID)
 }
 
 // consumer returns the pod that gets a claim's devices. A link can be in only one pod, so
@@ -184,10 +192,7 @@ func planDevice(claim *resourceapi.ResourceClaim, r resourceapi.DeviceRequestAll
 			Request: r.Request, Device: r.Device, Field: field, Value: value, Reason: reason, Err: err,
 		}
 	}
-	d := record.Device{Request: r.Request, Slice: r.Pool, Name: r.Device}
-	if r.ShareID != nil {
-		d.ShareID = string(*r.ShareID)
-	}
+	d := record.Device{Request: r.Request, Slice: r.Pool, Name: r.Device, ShareID: shareOf(r)}
 	var ok bool
 	if d.Pool, ok = userPool(v.node, r.Pool); !ok {
 		return d, nil, problem("pool", r.Pool, "does not belong to node "+v.node, nil)
@@ -203,15 +208,23 @@ func planDevice(claim *resourceapi.ResourceClaim, r resourceapi.DeviceRequestAll
 	if d.Config, ok = parameters(v.entries, r.Request); !ok {
 		return d, nil, nil
 	}
-	var err error
-	if err := cmp.Or(d.Config.Validate(), dev.Check(d.Config)); err != nil {
+	if err := checkConfig(dev, d.Config); err != nil {
 		config, _ := json.Marshal(d.Config) //nolint:errcheck // the value was decoded from JSON
 		return d, nil, problem("config", string(config), "the device cannot be prepared with these parameters", err)
 	}
+	var err error
 	if d.Dev, err = json.Marshal(dev); err != nil {
 		return d, nil, problem("", "", "cannot encode the device", err)
 	}
 	return d, dev, nil
+}
+
+// checkConfig returns an error if the parameters are invalid, or do not suit the device.
+func checkConfig(dev device.Device, config v2alpha1.DeviceConfig) error {
+	if err := config.Validate(); err != nil {
+		return err
+	}
+	return dev.Check(config)
 }
 
 // userPool returns the configured name of a result's pool. A name without a slash was allocated by the
@@ -286,7 +299,8 @@ func checkConflict(mine deviceUse, request string, uses []deviceUse) error {
 // come from the current inventory.
 func checkGroup(mine deviceUse, request string, dev device.Device, v planInput) error {
 	group, whole := groupOf(dev)
-	if !whole && !mine.vfio || group == "" {
+	needsWholeGroup := whole || mine.vfio
+	if group == "" || !needsWholeGroup {
 		return nil
 	}
 	for _, u := range v.uses {

@@ -33,6 +33,15 @@ type claimState struct {
 	releaseStart time.Time               // zero until the first attempt to release
 }
 
+// inFirstSetup reports whether the setup is unfinished and has never succeeded, so that no pod has the devices.
+func (s *claimState) inFirstSetup() bool { return s.phase == preparing && !s.body.Kept }
+
+// repeatingSetup reports whether the setup is unfinished, although the kubelet may consider the claim prepared.
+func (s *claimState) repeatingSetup() bool { return s.phase == preparing && s.body.Kept }
+
+// inEffect reports whether the setup has finished, and no reboot has undone it.
+func (s *claimState) inEffect() bool { return s.phase == ready && s.sameBoot }
+
 // device returns the JSON of a device, as prepared if its Setup has finished.
 func (s *claimState) device(i int) json.RawMessage {
 	if p, ok := s.prepared[i]; ok {

@@ -93,19 +93,16 @@ func networkData(config v2alpha1.DeviceConfig, prepared record.Prepared, leased 
 // their content and position.
 func merge(claim *resourceapi.ResourceClaim, entries []resourceapi.AllocatedDeviceStatus) bool {
 	changed := false
-next:
 	for _, e := range entries {
-		for i := range claim.Status.Devices {
-			if old := &claim.Status.Devices[i]; sameDevice(*old, e) {
-				if !equal(*old, e) {
-					*old = e
-					changed = true
-				}
-				continue next
-			}
+		i := slices.IndexFunc(claim.Status.Devices, func(old resourceapi.AllocatedDeviceStatus) bool { return sameDevice(old, e) })
+		switch {
+		case i < 0:
+			claim.Status.Devices = append(claim.Status.Devices, e)
+			changed = true
+		case !equal(claim.Status.Devices[i], e):
+			claim.Status.Devices[i] = e
+			changed = true
 		}
-		claim.Status.Devices = append(claim.Status.Devices, e)
-		changed = true
 	}
 	return changed
 }

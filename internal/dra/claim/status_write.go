@@ -109,16 +109,19 @@ func (c *Claims) writeAgain(ctx context.Context, name types.NamespacedName, uid 
 	if err != nil || l.phase != ready {
 		return nil //nolint:nilerr // not prepared
 	}
-	claim, err := c.cfg.API.Claim(ctx, name)
-	if apierrors.IsNotFound(err) || err == nil && claim.UID != uid {
-		return nil
-	}
-	if err == nil {
-		err = c.putEntries(ctx, claim, l)
-	}
-	if err != nil {
+	if err := c.putCurrentEntries(ctx, name, uid, l); err != nil {
 		err = fmt.Errorf("write the status of claim %s: %w", name, err)
 		c.cfg.Log.DebugContext(ctx, "cannot update claim status; retrying", "claim", name.String(), "claim_uid", uid, "error", err)
+		return err
 	}
-	return err
+	return nil
+}
+
+// putCurrentEntries is putEntries for the claim's current version, if it still exists.
+func (c *Claims) putCurrentEntries(ctx context.Context, name types.NamespacedName, uid types.UID, l claimState) error {
+	claim, err := c.findClaim(ctx, name, uid)
+	if err != nil || claim == nil {
+		return err
+	}
+	return c.putEntries(ctx, claim, l)
 }

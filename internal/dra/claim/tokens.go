@@ -60,15 +60,16 @@ func TokenState(stateDir, name, token string, addr netip.Addr) (ipam.TokenState,
 	}
 	for _, d := range l.body.Devices {
 		has := slices.ContainsFunc(d.Addressing.Addrs, func(p netip.Prefix) bool { return p.Addr() == addr })
-		switch {
-		case d.Lease == nil && has: // adopted from the claim's status
+		if d.Lease == nil && has { // adopted from the claim's status
 			return ipam.TokenLive, nil
-		case d.Lease == nil || !slices.Contains(d.Lease.Request.Tokens, token):
-		case d.Lease.Result == nil || has:
-			return ipam.TokenLive, nil
-		default:
-			return ipam.TokenDead, nil
 		}
+		if d.Lease == nil || !slices.Contains(d.Lease.Request.Tokens, token) {
+			continue
+		}
+		if unanswered := d.Lease.Result == nil; unanswered || has {
+			return ipam.TokenLive, nil
+		}
+		return ipam.TokenDead, nil
 	}
 	// A record enters the quarantine before it leaves the journal, so this order cannot miss it.
 	if lost, err := records.Quarantined(key); lost || err != nil {

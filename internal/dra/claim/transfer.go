@@ -8,8 +8,9 @@ import (
 	"fmt"
 	"slices"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/weftnet/weft/internal/host/journal"
 )
 
 func passKey(uid types.UID) string { return "pass on " + string(uid) }
@@ -21,20 +22,28 @@ func (c *Claims) PassOn(name types.NamespacedName, uid, from, to types.UID) {
 	c.remote.add(passKey(uid), 0, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, setupTimeout)
 		defer cancel()
-		pods, err := c.reservedFor(ctx, name, uid)
-		switch {
-		case err != nil || !slices.Contains(pods, to): // retry the error, or stop because the new pod has ended too
-		case slices.Contains(pods, from): // the caller's pod cache was wrong
-			err = fmt.Errorf("claim is still reserved for pod UID %s", from)
-		default:
-			err = c.passOn(ctx, uid, from, to, pods...)
-		}
+		err := c.passOnIfReserved(ctx, name, uid, from, to)
 		if err != nil {
 			c.cfg.Log.WarnContext(ctx, "cannot transfer shared claim to the next pod; retrying",
 				"claim", name.String(), "claim_uid", uid, "pod_uid", to, "error", err)
 		}
 		return err
 	})
+}
+
+// passOnIfReserved confirms the transfer with the API server, and then calls passOn.
+func (c *Claims) passOnIfReserved(ctx context.Context, name types.NamespacedName, uid, from, to types.UID) error {
+	pods, err := c.reservedFor(ctx, name, uid)
+	if err != nil {
+		return err
+	}
+	if !slices.Contains(pods, to) {
+		return nil // the new pod has ended too
+	}
+	if slices.Contains(pods, from) { // the caller's pod cache was wrong
+		return fmt.Errorf("claim is still reserved for pod UID %s", from)
+	}
+	return c.passOn(ctx, uid, from, to, pods...)
 }
 
 // passOn also takes over an unfinished transfer to a pod that is no longer among the consumers.
@@ -44,30 +53,37 @@ func (c *Claims) passOn(ctx context.Context, uid, from, to types.UID, consumers 
 		return err
 	}
 	defer rec.Close() //nolint:errcheck // the writes have been checked
-	unfinished := l.phase == preparing && l.body.Kept
-	switch pod := podOf(l.body); {
-	case unfinished && pod == to: // resume an earlier attempt
-	case l.sameBoot && (l.phase == ready && pod == from || unfinished && !slices.Contains(consumers, pod)):
-		c.markReleasing(l.body) // blocks hand-overs to the previous pod
-		// The links must leave the previous pod first, because writing the new intent releases their addresses.
-		if err := c.cfg.Handover.Return(ctx, l.body.UID, string(from)); err != nil {
-			return fmt.Errorf("move the links of claim %s to the host namespace: %w", nameOf(l.body), err)
+	pod := podOf(l.body)
+	resuming := l.repeatingSetup() && pod == to
+	if !resuming {
+		withPreviousPod := l.inEffect() && pod == from
+		abandoned := l.repeatingSetup() && l.sameBoot && !slices.Contains(consumers, pod)
+		if !withPreviousPod && !abandoned {
+			return nil
 		}
-		if err := c.reset(ctx, l); err != nil {
-			return err
-		}
-		l.body.PodUIDs = []string{string(to)}
-		l.body.Kept = true
-		dropAddresses(&l.body) // a lease names its pod
-		if err := begin(rec, l.body, c.cfg.Boot); err != nil {
+		if err := c.beginTransfer(ctx, rec, &l, from, to); err != nil {
 			return err
 		}
 		c.tokensChanged(uid)
-	default:
-		return nil
 	}
 	_, err = c.setUpAgain(ctx, rec, l)
 	return err
+}
+
+// beginTransfer takes the devices from the previous pod, and writes the intent for the next.
+func (c *Claims) beginTransfer(ctx context.Context, rec *journal.Record, l *claimState, from, to types.UID) error {
+	c.markReleasing(l.body) // blocks hand-overs to the previous pod
+	// The links must leave the previous pod first, because writing the new intent releases their addresses.
+	if err := c.returnLinks(ctx, l.body, from); err != nil {
+		return err
+	}
+	if err := c.reset(ctx, *l); err != nil {
+		return err
+	}
+	l.body.PodUIDs = []string{string(to)}
+	l.body.Kept = true
+	dropAddresses(&l.body) // a lease names its pod
+	return begin(rec, l.body, c.cfg.Boot)
 }
 
 // reset discards the previous pod's changes to a claim's devices. It needs no journal entry:
@@ -75,10 +91,10 @@ func (c *Claims) passOn(ctx context.Context, uid, from, to types.UID, consumers 
 func (c *Claims) reset(ctx context.Context, l claimState) error {
 	for _, d := range remaining(l).body.Devices {
 		m, dev, err := c.restore(d, d.Dev)
-		if err == nil {
-			err = m.Free(ctx, dev, d.Config, d.Saved)
-		}
 		if err != nil {
+			return fmt.Errorf("reset device %s: %w", d.Name, err)
+		}
+		if err := m.Free(ctx, dev, d.Config, d.Saved); err != nil {
 			return fmt.Errorf("reset device %s: %w", d.Name, err)
 		}
 	}
@@ -87,12 +103,12 @@ func (c *Claims) reset(ctx context.Context, l claimState) error {
 
 // reservedFor returns a claim's consumers, or none if the claim was deleted.
 func (c *Claims) reservedFor(ctx context.Context, name types.NamespacedName, uid types.UID) (pods []types.UID, err error) {
-	claim, err := c.cfg.API.Claim(ctx, name)
-	if apierrors.IsNotFound(err) || err == nil && claim.UID != uid {
-		return nil, nil
-	}
+	claim, err := c.findClaim(ctx, name, uid)
 	if err != nil {
 		return nil, fmt.Errorf("check consumers of claim %s: %w", name, err)
+	}
+	if claim == nil {
+		return nil, nil
 	}
 	for _, r := range claim.Status.ReservedFor {
 		pods = append(pods, r.UID)
