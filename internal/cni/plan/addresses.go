@@ -49,7 +49,8 @@ func (p *planner) resolveIPAM(r *resolved, object, prefix string) {
 	}
 	seen := false
 	for i, plugin := range r.network.Plugins {
-		if plugin.IPAM != ipam.Type && (plugin.IPAM != ipam.TypeWhereabouts || p.in.IPAM != IPAMTakeOver) {
+		takenOver := plugin.IPAM == ipam.TypeWhereabouts && p.in.IPAM == IPAMTakeOver
+		if plugin.IPAM != ipam.Type && !takenOver {
 			continue
 		}
 		a := &addressing{plugin: i, object: object, prefix: prefix}
@@ -107,8 +108,10 @@ func (p *planner) flatFile(a *addressing, plugin netconf.Plugin) (data []byte, o
 		return nil, true
 	}
 	file, ok := p.file(Need(plugin.IPAM + "/" + path))
+	if !ok || file.Found {
+		return file.Data, ok
+	}
 	switch {
-	case !ok || file.Found:
 	case len(file.Warnings) > 0: // the file might exclude addresses
 		p.ipamErrorf(a, field, "cannot read the IPAM defaults%s", likelyCause(file))
 		return nil, false
@@ -120,7 +123,7 @@ func (p *planner) flatFile(a *addressing, plugin netconf.Plugin) (data []byte, o
 			Object: a.object, Field: a.prefix + field, Text: cnierr.Quote(path) + " does not exist, so no defaults apply",
 		})
 	}
-	return file.Data, ok
+	return file.Data, true
 }
 
 // requestAddresses gives every draft with addressing its request.
@@ -141,11 +144,7 @@ func (p *planner) requestAddresses() {
 		if conf == nil {
 			continue
 		}
-		var request ipam.Request
-		ips, field, err := p.requestedIPs(s)
-		if err == nil {
-			request, err = conf.Request(ips, p.argList("GATEWAY"), routers...)
-		}
+		request, field, err := p.addressRequest(s, conf, routers)
 		if err != nil {
 			p.draftErrorf(s, field, "network %s: %w", s.Network, err)
 			continue
@@ -187,18 +186,22 @@ func (p *planner) forNode(s *draft) *ipam.Config {
 	return own
 }
 
-// requestedIPs returns the addresses that a draft asks for, and the pod's field to name in an error.
-func (p *planner) requestedIPs(s *draft) (ips []string, field string, err error) {
+// addressRequest returns the request for a draft's addresses. With an error, field is the pod's field to name.
+func (p *planner) addressRequest(s *draft, conf *ipam.Config, routers []ipam.Router) (request ipam.Request, field string, err error) {
 	fromArgs, err := argsIPs(s)
-	ips = p.argList("IP")
+	argsHaveIPs := len(fromArgs) > 0 || err != nil
+	ips := p.argList("IP")
 	switch {
-	case s.request == nil:
-	case len(s.request.IPs) > 0:
+	case s.request != nil && len(s.request.IPs) > 0:
 		ips, field = s.request.IPs, ".ips"
-	case s.request.CNIArgs != nil && (len(fromArgs) > 0 || err != nil):
+	case s.hasCNIArgs() && argsHaveIPs:
 		field = ".cni-args"
 	}
-	return slices.Concat(ips, fromArgs), field, err
+	if err != nil {
+		return ipam.Request{}, field, err
+	}
+	request, err = conf.Request(slices.Concat(ips, fromArgs), p.argList("GATEWAY"), routers...)
+	return request, field, err
 }
 
 // argsIPs returns the addresses that host-local would take from args.cni.ips: those in the pod's cni-args,
@@ -269,12 +272,7 @@ func (p *planner) clearIPAM(s *draft) {
 		p.errs = append(p.errs, cnierr.New(cnierr.Internal, p.object, s.from, "edit plugin %d: %w", s.IPAMPlugin, err))
 		return
 	}
-	for _, key := range conf.Keys() {
-		if key != "ipam" && strings.EqualFold(key, "ipam") { // plugins ignore letter case
-			conf.Delete(key)
-		}
-	}
-	conf.Set("ipam", json.RawMessage(`{"type":"`+ipam.Type+`"}`))
+	setKey(conf, "ipam", json.RawMessage(`{"type":"`+ipam.Type+`"}`))
 	plugin.Conf, plugin.IPAM = conf.Bytes(), ipam.Type
 }
 
@@ -282,22 +280,25 @@ func (p *planner) explainAddresses(s *draft, conf *ipam.Config) {
 	if !p.in.Explain {
 		return
 	}
-	a, lease := s.addressing, "leased by Weft"
+	lease := "leased by Weft"
 	if s.IPAM.Space != "" {
 		lease += " in address space " + cnierr.Quote(s.IPAM.Space)
 	}
-	if s.IPAM.Claim != "" {
+	switch {
+	case s.IPAM.Claim != "":
 		lease += " and kept by IPAMClaim " + s.IPAM.Claim
-	} else if s.IPAM.Sticky && s.IPAM.VM {
+	case s.IPAM.Sticky && s.IPAM.VM:
 		lease += " and kept for the VirtualMachine"
-	} else if s.IPAM.Sticky {
+	case s.IPAM.Sticky:
 		lease += " and kept for a StatefulSet's next pod"
 	}
 	for i, r := range s.IPAM.Ranges {
 		d := Decision{Subject: SubjectAddress, Value: r.Requested.String(), Reason: "requested by the pod; " + lease, Object: p.requester(s), Field: s.from}
 		if !r.Requested.IsValid() {
-			d.Value, d.Reason = "one of "+cnierr.Bound(ipam.Set(r.Usable).String(), 256), lease
-			d.Object, d.Field = a.object, a.prefix+conf.Fields[i]
+			d.Value = "one of " + cnierr.Bound(ipam.Set(r.Usable).String(), 256)
+			d.Reason = lease
+			d.Object = s.addressing.object
+			d.Field = s.addressing.prefix + conf.Fields[i]
 		}
 		p.decide(s.from, d)
 	}

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"slices"
-	"strings"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/hostlink"
@@ -24,10 +23,13 @@ const hostLinkField = "annotation " + hostlink.Annotation
 // record thus keeps the name for DEL.
 func (p *planner) chooseLinks() {
 	for i := range p.drafts {
-		if d := &p.drafts[i]; p.in.NADs[d.nad].HostLink != "" && d.ok && !p.exists(d) {
-			if code, err := p.chooseLink(d, p.in.NADs[d.nad]); err != nil {
-				p.errs = append(p.errs, cnierr.New(code, "NetworkAttachmentDefinition "+d.Network, hostLinkField, "%w", err))
-			}
+		d := &p.drafts[i]
+		nad := p.in.NADs[d.nad]
+		if nad.HostLink == "" || !d.ok || p.exists(d) {
+			continue
+		}
+		if code, err := p.chooseLink(d, nad); err != nil {
+			p.errs = append(p.errs, cnierr.New(code, "NetworkAttachmentDefinition "+d.Network, hostLinkField, "%w", err))
 		}
 	}
 }
@@ -39,13 +41,19 @@ func (p *planner) chooseLink(d *draft, nad NAD) (cnierr.Code, error) {
 	}
 	at := slices.IndexFunc(d.Conf.Plugins, func(plugin netconf.Plugin) bool { return plugin.LinkKey() != "" })
 	file, supplied := p.file(NeedLinks)
-	var links []hostlink.Link
-	switch {
-	case !supplied, file.Found && file.Data == nil && (at >= 0 || nad.Config == ""): // an unknown node's files are unknown too
+	if !supplied {
 		return 0, nil
-	case at < 0:
+	}
+	nodeUnknown := file.Found && file.Data == nil
+	pluginsUnknown := nodeUnknown && nad.Config == "" // they are in a file on the node
+	if at < 0 && !pluginsUnknown {
 		return cnierr.Config, errors.New("no plugin of the network takes a master or a bridge; remove the annotation")
-	case json.Unmarshal(file.Data, &links) != nil:
+	}
+	if nodeUnknown {
+		return 0, nil
+	}
+	var links []hostlink.Link
+	if err := json.Unmarshal(file.Data, &links); err != nil {
 		return cnierr.TryLater, errors.New("cannot list the node's links" + likelyCause(file))
 	}
 	name, err := choice.Resolve(links)
@@ -55,12 +63,7 @@ func (p *planner) chooseLink(d *draft, nad NAD) (cnierr.Code, error) {
 	plugin := &d.Conf.Plugins[at]
 	key := plugin.LinkKey()
 	conf, _ := netconf.ParseObject(plugin.Conf) // LinkKey has parsed it
-	for _, spelling := range conf.Keys() {
-		if spelling != key && strings.EqualFold(spelling, key) { // plugins ignore case
-			conf.Delete(spelling)
-		}
-	}
-	conf.Set(key, netconf.String(name))
+	setKey(conf, key, netconf.String(name))
 	plugin.Conf = conf.Bytes()
 	if p.in.Explain {
 		p.decide(d.from, Decision{

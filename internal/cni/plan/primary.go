@@ -21,7 +21,9 @@ type KeepPrimary struct {
 // keepPrimary returns nil if the pod opts out, replaces its primary network or has no other. A pod whose last
 // secondary network is being detached still has one.
 func (p *planner) keepPrimary() *KeepPrimary {
-	if !p.conf.KeepPrimaryRoutes || p.def != nil || len(p.drafts) < 2 && len(p.in.Attached) < 2 && len(p.in.Reserved) == 0 {
+	hasSecondary := len(p.drafts) > 1 || len(p.in.Attached) > 1 || len(p.in.Reserved) > 0
+	replacesPrimary := p.def != nil
+	if !p.conf.KeepPrimaryRoutes || replacesPrimary || !hasSecondary {
 		return nil
 	}
 	if p.in.Pod != nil && p.in.Pod.Annotations[KeepPrimaryAnnotation] == "false" {

@@ -99,12 +99,15 @@ func (p *planner) resolveAuxiliary(cluster *resolved) {
 		return
 	}
 	const field = "auxiliaryCNIChainName"
-	switch {
-	case cluster == nil && p.conf.PrimaryConf != "": // the directory is next to primaryConf
-	case cluster == nil || cluster.ok && cluster.file == "":
+	primaryFile := p.conf.PrimaryConf
+	if cluster != nil {
+		if !cluster.ok {
+			return
+		}
+		primaryFile = cluster.file
+	}
+	if primaryFile == "" {
 		p.confErrorf(field, "requires clusterNetwork to refer to a file, because the chain's directory is next to that file")
-		return
-	case !cluster.ok:
 		return
 	}
 	file, ok := p.file(Need("chain/" + name))
@@ -162,7 +165,8 @@ func (p *planner) lookUp(field, value string) *resolved {
 	absent := fmt.Sprintf("%s is neither a NetworkAttachmentDefinition in namespace %s nor a configuration in %s",
 		cnierr.Quote(value), cnierr.Quote(p.conf.MultusNamespace), cnierr.Quote(p.conf.ConfDir))
 	at := NADRef{Namespace: p.conf.MultusNamespace, Name: value}
-	if (p.in.Pod != nil || p.in.LookUp) && selection.ObjectName(value) == nil {
+	mayReadNADs := p.in.Pod != nil || p.in.LookUp
+	if mayReadNADs && selection.ObjectName(value) == nil {
 		nad, known := p.in.NADs[at]
 		if !known || nad.Found {
 			return p.nad(field, at)

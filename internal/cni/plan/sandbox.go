@@ -142,8 +142,12 @@ func (p *planner) argString(e *selection.Element, n *netconf.Network) string {
 	return strings.Join(items, ";")
 }
 
+// legacyIPs reports whether CNI_ARGS gets the IP pair; see argString.
 func legacyIPs(e *selection.Element, n *netconf.Network) bool {
-	return len(e.IPs) == 1 || len(e.IPs) > 1 && !n.Declares("ips")
+	if len(e.IPs) > 1 {
+		return !n.Declares("ips")
+	}
+	return len(e.IPs) == 1
 }
 
 // commonArgs returns the runtime's pairs, completed from the pod if there is one.
@@ -160,7 +164,8 @@ func (p *planner) commonArgs() []pair {
 		{argUID, pod.UID},
 	}
 	for _, a := range p.args {
-		if a.name == argNamespace || a.name == argName || a.value == "" && a.name == argUID {
+		emptyUID := a.name == argUID && a.value == ""
+		if a.name == argNamespace || a.name == argName || emptyUID {
 			continue // keep the values from the pod
 		}
 		pairs = setPair(pairs, a.name, a.value)

@@ -16,14 +16,13 @@ import (
 func (n NAD) Wire(selected string, stack facts.Stack) facts.Wire {
 	network, _ := netconf.ParseNetwork([]byte(n.Config), "") // the wire of an invalid one is unknown
 	wire := network.Wire()
-	switch {
-	case n.HostLink == "":
-	case selected == "":
-		wire = facts.Wire{Kind: facts.WireSelected, Link: n.HostLink, VLAN: wire.VLAN}
-	default:
-		wire = facts.Wire{Link: selected, VLAN: wire.VLAN}
+	if n.HostLink == "" {
+		return stack.Base(wire)
 	}
-	return stack.Base(wire)
+	if selected == "" {
+		return stack.Base(facts.Wire{Kind: facts.WireSelected, Link: n.HostLink, VLAN: wire.VLAN})
+	}
+	return stack.Base(facts.Wire{Link: selected, VLAN: wire.VLAN})
 }
 
 // Segment is equal for NADs that are on one layer 2 segment on every node: it has the host link or device pool,
@@ -38,11 +37,14 @@ func (n NAD) Segment() string {
 }
 
 func (n NAD) withoutIPAM() string {
-	if network, err := netconf.ParseNetwork([]byte(n.Config), ""); err == nil && len(network.Plugins) > 0 {
-		if plugin, err := netconf.ParseObject(network.Plugins[0].Conf); err == nil {
-			plugin.Delete("ipam")
-			return network.Name + string(plugin.Bytes())
-		}
+	network, err := netconf.ParseNetwork([]byte(n.Config), "")
+	if err != nil || len(network.Plugins) == 0 {
+		return n.Config
 	}
-	return n.Config
+	plugin, err := netconf.ParseObject(network.Plugins[0].Conf)
+	if err != nil {
+		return n.Config
+	}
+	plugin.Delete("ipam")
+	return network.Name + string(plugin.Bytes())
 }

@@ -40,7 +40,9 @@ func appliedWithoutCapability(s *draft, capability string) string {
 		switch {
 		case mac && p.Traits().ReadsMAC, ips && p.Traits().ReadsIPs:
 			return p.Type
-		case ips && (facts.IPAM(p.IPAM).ReadsIPs || p.IPAM == "host-local" && len(s.request.IPs) == 1):
+		case ips && facts.IPAM(p.IPAM).ReadsIPs:
+			return p.IPAM
+		case ips && p.IPAM == "host-local" && len(s.request.IPs) == 1: // it fails on a list
 			return p.IPAM
 		}
 	}

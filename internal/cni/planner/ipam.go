@@ -52,23 +52,29 @@ func (re *request) makePlan(ctx context.Context) (plan.Output, error) {
 	return re.makeInMode(ctx)
 }
 
+// makeInMode plans a second time if the pod is on a whereabouts network that Weft has taken over.
 func (re *request) makeInMode(ctx context.Context) (plan.Output, error) {
 	if s, ok := re.src.(IPAMSource); ok && re.in.IPAM == plan.IPAMNoAgent {
 		re.in.IPAM = s.IPAM()
 	}
 	out, err := plan.Make(re.in)
-	gate, ok := re.src.(TakeoverGate)
-	if !ok || re.in.IPAM != plan.IPAMEnabled || re.in.Pod == nil || out.Plan == nil || !slices.ContainsFunc(out.Plan.Attachments, usesWhereabouts) {
+	if err != nil {
 		return out, err
 	}
-	switch open, gateErr := gate.TakenOver(ctx); {
-	case gateErr != nil:
-		return plan.Output{}, cnierr.New(cnierr.TryLater, re.ref().String(), "", "%w", gateErr)
-	case open:
-		re.in.IPAM = plan.IPAMTakeOver
-		return plan.Make(re.in)
+	gate, gated := re.src.(TakeoverGate)
+	mayTakeOver := gated && re.in.IPAM == plan.IPAMEnabled && re.in.Pod != nil
+	if !mayTakeOver || out.Plan == nil || !slices.ContainsFunc(out.Plan.Attachments, usesWhereabouts) {
+		return out, nil
 	}
-	return out, err
+	takenOver, err := gate.TakenOver(ctx)
+	if err != nil {
+		return plan.Output{}, cnierr.New(cnierr.TryLater, re.ref().String(), "", "%w", err)
+	}
+	if !takenOver {
+		return out, nil
+	}
+	re.in.IPAM = plan.IPAMTakeOver
+	return plan.Make(re.in)
 }
 
 func usesWhereabouts(a plan.Attachment) bool {

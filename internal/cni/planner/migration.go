@@ -14,11 +14,11 @@ import (
 // migration answers whether a pod still waits for its VM, and passes a warning on to the pod.
 func migration(ctx context.Context, req protocol.MigrationRequest, open Open) protocol.Response {
 	src, err := openConf(req.Conf, open)
-	re := &request{src: src, in: plan.Input{Sandbox: req.Sandbox}}
-	if err == nil {
-		re.in.Pod, err = re.pod(ctx)
-	}
 	if err != nil {
+		return protocol.Response{Error: protocol.NewError(err)}
+	}
+	re := &request{src: src, in: plan.Input{Sandbox: req.Sandbox}}
+	if re.in.Pod, err = re.pod(ctx); err != nil {
 		return protocol.Response{Error: protocol.NewError(err)}
 	}
 	if r, ok := src.(Reporter); ok && re.in.Pod != nil && req.Warning != "" {

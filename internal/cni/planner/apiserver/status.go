@@ -8,17 +8,13 @@ import (
 	"errors"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
-	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
 // Annotate implements planner.Reporter.
 func (s *Source) Annotate(ctx context.Context, pod planner.PodRef, annotation string, value func(old string) string) error {
-	s.mu.Lock()
-	o := s.pods[plan.NADRef{Namespace: pod.Namespace, Name: pod.Name}]
-	s.mu.Unlock()
-	meta, err := s.matchingPod(ctx, pod, o)
+	meta, err := s.matchingPod(ctx, pod, s.cachedPod(pod.Namespace, pod.Name))
 	if err != nil {
 		return err
 	}
@@ -27,10 +23,11 @@ func (s *Source) Annotate(ctx context.Context, pod planner.PodRef, annotation st
 		Get: func(ctx context.Context) (rest.Meta, error) { return s.matchingPod(ctx, pod, nil) },
 		Patch: func(ctx context.Context, patch []rest.Op) error {
 			patched, err := s.client.PatchPod(ctx, pod.Namespace, pod.Name, "status", patch)
-			if err == nil {
-				s.keep(patched)
+			if err != nil {
+				return err
 			}
-			return err
+			s.keep(patched)
+			return nil
 		},
 	}.Apply(ctx, meta)
 	if _, described := errors.AsType[*cnierr.Error](err); described || err == nil {

@@ -69,7 +69,10 @@ func AddedEvents(attachments []protocol.ReportAttachment) []planner.Event {
 	var events []planner.Event
 	for _, a := range attachments {
 		r, err := results.Parse(a.Result, a.CNIVersion)
-		if err != nil || len(r.Current.Interfaces)+len(r.Current.IPs) == 0 {
+		if err != nil {
+			continue
+		}
+		if len(r.Current.Interfaces) == 0 && len(r.Current.IPs) == 0 {
 			continue
 		}
 		var ips []string

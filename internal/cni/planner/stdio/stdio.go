@@ -36,12 +36,10 @@ func (p Program) Run(ctx context.Context, args []string, stdin io.Reader, stdout
 	case errors.Is(err, flag.ErrHelp):
 		_, _ = io.WriteString(stdout, p.Usage)
 		return 0
-	case err != nil || flags.NArg() > 0:
-		if err == nil {
-			err = fmt.Errorf("unexpected argument %q", flags.Arg(0))
-		}
-		fmt.Fprintf(stderr, "%s: %v; see %s --help\n", p.Name, err, p.Name)
-		return 2
+	case err != nil:
+		return p.usageError(stderr, err)
+	case flags.NArg() > 0:
+		return p.usageError(stderr, fmt.Errorf("unexpected argument %q", flags.Arg(0)))
 	case *showVersion:
 		fmt.Fprintf(stdout, "%s %s, planner protocol %s\n", p.Name, version.String(), protocol.KnownVersions())
 		return 0
@@ -52,4 +50,10 @@ func (p Program) Run(ctx context.Context, args []string, stdin io.Reader, stdout
 		return 1
 	}
 	return 0
+}
+
+// usageError prints err and returns the exit code for invalid usage.
+func (p Program) usageError(stderr io.Writer, err error) int {
+	fmt.Fprintf(stderr, "%s: %v; see %s --help\n", p.Name, err, p.Name)
+	return 2
 }
