@@ -136,31 +136,31 @@ func (p *planner) requestAddresses() {
 	}
 	size := 0
 	for i := range p.drafts {
-		s := &p.drafts[i]
-		if s.addressing == nil {
+		d := &p.drafts[i]
+		if d.addressing == nil {
 			continue
 		}
-		conf := p.forNode(s)
+		conf := p.forNode(d)
 		if conf == nil {
 			continue
 		}
-		request, field, err := p.addressRequest(s, conf, routers)
+		request, field, err := p.addressRequest(d, conf, routers)
 		if err != nil {
-			p.draftErrorf(s, field, "network %s: %w", s.Network, err)
+			p.draftErrorf(d, field, "network %s: %w", d.Network, err)
 			continue
 		}
-		request.Network = s.Network
-		request.CNIName = s.Conf.Name
-		request.Interface = s.IfName
+		request.Network = d.Network
+		request.CNIName = d.Conf.Name
+		request.Interface = d.IfName
 		request.Claim = p.claim(i)
-		request.VM = p.forVM(s)
+		request.VM = p.forVM(d)
 		if request.VM && p.repeatsClaim(request.Claim) {
 			request.Claim, request.Sticky = "", true
 		}
-		s.IPAM, s.IPAMPlugin = &request, s.addressing.plugin
-		p.clearIPAM(s)
-		p.explainAddresses(s, conf)
-		size += confBytes(&s.Attachment)
+		d.IPAM, d.IPAMPlugin = &request, d.addressing.plugin
+		p.clearIPAM(d)
+		p.explainAddresses(d, conf)
+		size += confBytes(&d.Attachment)
 		if size > MaxConfs {
 			return // checkSize reports it
 		}
@@ -168,12 +168,12 @@ func (p *planner) requestAddresses() {
 }
 
 // forNode returns a draft's IPAM configuration for the pod's node, or nil after recording an error.
-func (p *planner) forNode(s *draft) *ipam.Config {
-	conf := s.addressing.conf
+func (p *planner) forNode(d *draft) *ipam.Config {
+	conf := d.addressing.conf
 	switch {
 	case len(conf.Selectors()) == 0:
 		return conf
-	case p.exists(s): // it keeps its addresses, so a changed label must not block the pod's other networks
+	case p.exists(d): // it keeps its addresses, so a changed label must not block the pod's other networks
 		return conf.ForAnyNode()
 	case p.in.NodeLabels == nil:
 		p.out.WantsNodeLabels = true
@@ -181,20 +181,20 @@ func (p *planner) forNode(s *draft) *ipam.Config {
 	}
 	own, err := conf.ForNode(p.in.NodeLabels)
 	for _, problem := range ipam.Problems(err) {
-		p.ipamErrorf(s.addressing, problem.Field, "%s", problem.Text)
+		p.ipamErrorf(d.addressing, problem.Field, "%s", problem.Text)
 	}
 	return own
 }
 
 // addressRequest returns the request for a draft's addresses. With an error, field is the pod's field to name.
-func (p *planner) addressRequest(s *draft, conf *ipam.Config, routers []ipam.Router) (request ipam.Request, field string, err error) {
-	fromArgs, err := argsIPs(s)
+func (p *planner) addressRequest(d *draft, conf *ipam.Config, routers []ipam.Router) (request ipam.Request, field string, err error) {
+	fromArgs, err := argsIPs(d)
 	argsHaveIPs := len(fromArgs) > 0 || err != nil
 	ips := p.argList("IP")
 	switch {
-	case s.request != nil && len(s.request.IPs) > 0:
-		ips, field = s.request.IPs, ".ips"
-	case s.hasCNIArgs() && argsHaveIPs:
+	case d.request != nil && len(d.request.IPs) > 0:
+		ips, field = d.request.IPs, ".ips"
+	case d.hasCNIArgs() && argsHaveIPs:
 		field = ".cni-args"
 	}
 	if err != nil {
@@ -206,8 +206,8 @@ func (p *planner) addressRequest(s *draft, conf *ipam.Config, routers []ipam.Rou
 
 // argsIPs returns the addresses that host-local would take from args.cni.ips: those in the pod's cni-args,
 // or else those in the NAD. whereabouts ignores the key.
-func argsIPs(s *draft) ([]string, error) {
-	plugin := s.Conf.Plugins[s.addressing.plugin]
+func argsIPs(d *draft) ([]string, error) {
+	plugin := d.Conf.Plugins[d.addressing.plugin]
 	if plugin.IPAM != ipam.Type {
 		return nil, nil
 	}
@@ -215,8 +215,8 @@ func argsIPs(s *draft) ([]string, error) {
 		Args struct{ CNI struct{ IPs json.RawMessage } }
 	}
 	_ = json.Unmarshal(plugin.Conf, &conf) // args of another shape are the plugin's own
-	if s.request != nil {
-		_ = json.Unmarshal(s.request.CNIArgs, &conf.Args.CNI) // fails only if there are none
+	if d.request != nil {
+		_ = json.Unmarshal(d.request.CNIArgs, &conf.Args.CNI) // fails only if there are none
 	}
 	var ips []string
 	if raw := conf.Args.CNI.IPs; raw != nil && json.Unmarshal(raw, &ips) != nil {
@@ -227,33 +227,33 @@ func argsIPs(s *draft) ([]string, error) {
 
 func (p *planner) argList(name string) []string {
 	value, _ := p.arg(name)
-	return strings.FieldsFunc(value, func(r rune) bool { return r == ',' })
+	return strings.FieldsFunc(value, func(c rune) bool { return c == ',' })
 }
 
 // claim returns the IPAMClaim of draft i, or "". The network must allow claims, because they keep
 // addresses after the pod is gone.
 func (p *planner) claim(i int) string {
 	const key = ".ipam-claim-reference"
-	s := &p.drafts[i]
-	if s.request == nil || s.request.IPAMClaimReference == "" {
+	d := &p.drafts[i]
+	if d.request == nil || d.request.IPAMClaimReference == "" {
 		return ""
 	}
-	name := s.request.IPAMClaimReference
-	nad := p.in.NADs[ref(s.request)]
-	if !allowsClaims([]byte(nad.Config)) && !allowsClaims(s.Conf.Plugins[s.addressing.plugin].Conf) {
+	name := d.request.IPAMClaimReference
+	nad := p.in.NADs[ref(d.request)]
+	if !allowsClaims([]byte(nad.Config)) && !allowsClaims(d.Conf.Plugins[d.addressing.plugin].Conf) {
 		const text = "has no effect, because network %s does not set allowPersistentIPs"
 		if p.conf.Strict {
-			p.draftErrorf(s, key, text, s.Network)
+			p.draftErrorf(d, key, text, d.Network)
 		} else {
-			p.warn(s.from+key, text, s.Network)
+			p.warn(d.from+key, text, d.Network)
 		}
 		return ""
 	}
 	if err := selection.ObjectName(name); err != nil {
-		p.draftErrorf(s, key, "%s %w", cnierr.Quote(name), err)
+		p.draftErrorf(d, key, "%s %w", cnierr.Quote(name), err)
 	}
 	if j := slices.IndexFunc(p.drafts[:i], func(o draft) bool { return o.IPAM != nil && o.IPAM.Claim == name }); j >= 0 {
-		p.draftErrorf(s, key, "IPAMClaim %s is already used by %s; give each interface its own", cnierr.Quote(name), p.drafts[j].from)
+		p.draftErrorf(d, key, "IPAMClaim %s is already used by %s; give each interface its own", cnierr.Quote(name), p.drafts[j].from)
 	}
 	return name
 }
@@ -265,44 +265,44 @@ func allowsClaims(conf []byte) bool {
 
 // clearIPAM reduces the plugin's ipam object to its type; weft-cni adds the addresses. A weft-cni
 // that does not know Attachment.IPAM then fails instead of running whereabouts beside Weft.
-func (p *planner) clearIPAM(s *draft) {
-	plugin := &s.Conf.Plugins[s.IPAMPlugin]
+func (p *planner) clearIPAM(d *draft) {
+	plugin := &d.Conf.Plugins[d.IPAMPlugin]
 	conf, err := netconf.ParseObject(plugin.Conf)
 	if err != nil {
-		p.errs = append(p.errs, cnierr.New(cnierr.Internal, p.object, s.from, "edit plugin %d: %w", s.IPAMPlugin, err))
+		p.errs = append(p.errs, cnierr.New(cnierr.Internal, p.object, d.from, "edit plugin %d: %w", d.IPAMPlugin, err))
 		return
 	}
 	setKey(conf, "ipam", json.RawMessage(`{"type":"`+ipam.Type+`"}`))
 	plugin.Conf, plugin.IPAM = conf.Bytes(), ipam.Type
 }
 
-func (p *planner) explainAddresses(s *draft, conf *ipam.Config) {
+func (p *planner) explainAddresses(d *draft, conf *ipam.Config) {
 	if !p.in.Explain {
 		return
 	}
 	lease := "leased by Weft"
-	if s.IPAM.Space != "" {
-		lease += " in address space " + cnierr.Quote(s.IPAM.Space)
+	if d.IPAM.Space != "" {
+		lease += " in address space " + cnierr.Quote(d.IPAM.Space)
 	}
 	switch {
-	case s.IPAM.Claim != "":
-		lease += " and kept by IPAMClaim " + s.IPAM.Claim
-	case s.IPAM.Sticky && s.IPAM.VM:
+	case d.IPAM.Claim != "":
+		lease += " and kept by IPAMClaim " + d.IPAM.Claim
+	case d.IPAM.Sticky && d.IPAM.VM:
 		lease += " and kept for the VirtualMachine"
-	case s.IPAM.Sticky:
+	case d.IPAM.Sticky:
 		lease += " and kept for a StatefulSet's next pod"
 	}
-	for i, r := range s.IPAM.Ranges {
-		d := Decision{Subject: SubjectAddress, Value: r.Requested.String(), Reason: "requested by the pod; " + lease, Object: p.requester(s), Field: s.from}
-		if !r.Requested.IsValid() {
-			d.Value = "one of " + cnierr.Bound(ipam.Set(r.Usable).String(), 256)
-			d.Reason = lease
-			d.Object = s.addressing.object
-			d.Field = s.addressing.prefix + conf.Fields[i]
+	for i, from := range d.IPAM.Ranges {
+		dec := Decision{Subject: SubjectAddress, Value: from.Requested.String(), Reason: "requested by the pod; " + lease, Object: p.requester(d), Field: d.from}
+		if !from.Requested.IsValid() {
+			dec.Value = "one of " + cnierr.Bound(ipam.Set(from.Usable).String(), 256)
+			dec.Reason = lease
+			dec.Object = d.addressing.object
+			dec.Field = d.addressing.prefix + conf.Fields[i]
 		}
-		p.decide(s.from, d)
+		p.decide(d.from, dec)
 	}
-	for _, static := range s.IPAM.Static {
-		p.decide(s.from, Decision{Subject: SubjectAddress, Value: static.Address.String(), Reason: "set in ipam.addresses; Weft does not check it for duplicates"})
+	for _, static := range d.IPAM.Static {
+		p.decide(d.from, Decision{Subject: SubjectAddress, Value: static.Address.String(), Reason: "set in ipam.addresses; Weft does not check it for duplicates"})
 	}
 }

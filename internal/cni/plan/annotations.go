@@ -52,9 +52,9 @@ func (p *planner) elements(annotation string) []selection.Element {
 		w.Object, w.Field = p.object, "annotation "+annotation+w.Field
 		p.warnings = append(p.warnings, w)
 	}
-	for _, f := range cnierr.All(err) {
-		f.Object, f.Field = p.object, "annotation "+annotation+f.Field
-		p.errs = append(p.errs, f)
+	for _, cniErr := range cnierr.All(err) {
+		cniErr.Object, cniErr.Field = p.object, "annotation "+annotation+cniErr.Field
+		p.errs = append(p.errs, cniErr)
 	}
 	for _, e := range elements {
 		if !e.SplitName {

@@ -47,15 +47,15 @@ func (p *planner) resolve() {
 		e := &p.requested[i]
 		from := elementField(NetworksAnnotation, e.Index)
 		p.add(from, p.element(from, e), e)
-		s := &p.drafts[len(p.drafts)-1]
-		s.Selected, s.Asked = true, e.Interface
+		d := &p.drafts[len(p.drafts)-1]
+		d.Selected, d.Asked = true, e.Interface
 	}
 	p.resolveAuxiliary(cluster)
 	if more := len(p.drafts) - 1; more > MaxNetworks {
 		p.errorf("", "has %d secondary networks, at most %d are allowed", more, MaxNetworks)
 	}
 	if p.in.Devices == nil && p.in.Pod != nil {
-		p.out.NeedDevices = slices.ContainsFunc(p.drafts, func(s draft) bool { return s.resource != "" })
+		p.out.NeedDevices = slices.ContainsFunc(p.drafts, func(d draft) bool { return d.resource != "" })
 	}
 }
 
@@ -307,9 +307,9 @@ func (p *planner) file(need Need) (File, bool) {
 
 // addErrors records the errors in err under field, and reports whether there were none.
 func (p *planner) addErrors(field string, err error) bool {
-	for _, f := range cnierr.All(err) {
-		inner := *f
-		inner.Field = strings.TrimSpace(field + " " + f.Field)
+	for _, cniErr := range cnierr.All(err) {
+		inner := *cniErr
+		inner.Field = strings.TrimSpace(field + " " + cniErr.Field)
 		p.errs = append(p.errs, &inner)
 	}
 	return err == nil

@@ -60,7 +60,7 @@ func (p *planner) checkSandbox() {
 			p.envErrorf("CNI_ARGS", "%s is not a name=value pair", cnierr.Quote(item))
 			continue
 		}
-		if i := slices.IndexFunc(p.args, func(a pair) bool { return a.name == name }); i >= 0 {
+		if i := slices.IndexFunc(p.args, func(arg pair) bool { return arg.name == name }); i >= 0 {
 			p.args[i].value = value // plugins also use the last duplicate
 			continue
 		}
@@ -76,9 +76,9 @@ func (p *planner) envErrorf(field, format string, args ...any) {
 }
 
 func (p *planner) arg(name string) (string, bool) {
-	for _, a := range p.args {
-		if a.name == name {
-			return a.value, true
+	for _, arg := range p.args {
+		if arg.name == name {
+			return arg.value, true
 		}
 	}
 	return "", false
@@ -102,16 +102,16 @@ func (p *planner) checkPod(pod *Pod) {
 }
 
 // Is reports whether uid may refer to the pod. An empty UID on either side matches.
-func (p *Pod) Is(uid string) bool {
-	return uid == "" || p.UID == "" || uid == p.UID || uid == p.RuntimeUID()
+func (pod *Pod) Is(uid string) bool {
+	return uid == "" || pod.UID == "" || uid == pod.UID || uid == pod.RuntimeUID()
 }
 
 // RuntimeUID is the UID under which the kubelet and the runtime know the pod.
-func (p *Pod) RuntimeUID() string {
-	if uid := staticUID(p); uid != "" {
+func (pod *Pod) RuntimeUID() string {
+	if uid := staticUID(pod); uid != "" {
 		return uid
 	}
-	return p.UID
+	return pod.UID
 }
 
 // staticUID returns the configuration hash that the kubelet uses as a static pod's UID, or "" for
@@ -136,8 +136,8 @@ func (p *planner) argString(e *selection.Element, n *netconf.Network) string {
 		pairs = setPair(pairs, "IP", strings.Join(e.IPs, ","))
 	}
 	items := make([]string, len(pairs))
-	for i, a := range pairs {
-		items[i] = a.name + "=" + a.value
+	for i, arg := range pairs {
+		items[i] = arg.name + "=" + arg.value
 	}
 	return strings.Join(items, ";")
 }
@@ -163,14 +163,14 @@ func (p *planner) commonArgs() []pair {
 		{argSandbox, p.in.Sandbox.ContainerID},
 		{argUID, pod.UID},
 	}
-	for _, a := range p.args {
-		emptyUID := a.name == argUID && a.value == ""
-		if a.name == argNamespace || a.name == argName || emptyUID {
+	for _, arg := range p.args {
+		emptyUID := arg.name == argUID && arg.value == ""
+		if arg.name == argNamespace || arg.name == argName || emptyUID {
 			continue // keep the values from the pod
 		}
-		pairs = setPair(pairs, a.name, a.value)
+		pairs = setPair(pairs, arg.name, arg.value)
 	}
-	return slices.DeleteFunc(pairs, func(a pair) bool { return a.name == argUID && a.value == "" })
+	return slices.DeleteFunc(pairs, func(arg pair) bool { return arg.name == argUID && arg.value == "" })
 }
 
 func setPair(pairs []pair, name, value string) []pair {

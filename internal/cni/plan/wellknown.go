@@ -21,29 +21,29 @@ func IsMarkerResource(name string) bool {
 
 // needsDevice reports whether the network is certain to fail unless a device is allocated for it.
 func needsDevice(n *netconf.Network) bool {
-	return slices.ContainsFunc(n.Plugins, func(p netconf.Plugin) bool {
-		if !p.Traits().TakesDevice {
+	return slices.ContainsFunc(n.Plugins, func(plugin netconf.Plugin) bool {
+		if !plugin.Traits().TakesDevice {
 			return false
 		}
 		type selector struct{ DeviceID, Device, HWAddr, KernelPath, PCIBusID string }
 		var configured selector
-		return json.Unmarshal(p.Conf, &configured) == nil && configured == selector{}
+		return json.Unmarshal(plugin.Conf, &configured) == nil && configured == selector{}
 	})
 }
 
-// appliedWithoutCapability returns a plugin of s that is known to apply a mac or ips request
+// appliedWithoutCapability returns a plugin of d that is known to apply a mac or ips request
 // although it does not declare the capability, or "". OVN-Kubernetes reads the request from the
 // pod; the others read it from CNI_ARGS. The answer only suppresses a warning.
-func appliedWithoutCapability(s *draft, capability string) string {
+func appliedWithoutCapability(d *draft, capability string) string {
 	mac, ips := capability == "mac", capability == "ips"
-	for _, p := range s.Conf.Plugins {
+	for _, plugin := range d.Conf.Plugins {
 		switch {
-		case mac && p.Traits().ReadsMAC, ips && p.Traits().ReadsIPs:
-			return p.Type
-		case ips && facts.IPAM(p.IPAM).ReadsIPs:
-			return p.IPAM
-		case ips && p.IPAM == "host-local" && len(s.request.IPs) == 1: // it fails on a list
-			return p.IPAM
+		case mac && plugin.Traits().ReadsMAC, ips && plugin.Traits().ReadsIPs:
+			return plugin.Type
+		case ips && facts.IPAM(plugin.IPAM).ReadsIPs:
+			return plugin.IPAM
+		case ips && plugin.IPAM == "host-local" && len(d.request.IPs) == 1: // it fails on a list
+			return plugin.IPAM
 		}
 	}
 	return ""

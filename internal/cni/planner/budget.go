@@ -28,13 +28,13 @@ const smallPlan = 16 << 10
 
 // reserveFor reserves budget for NADs before they are fetched, as far as their size is known.
 func (re *request) reserveFor(ctx context.Context, refs []plan.NADRef) error {
-	s, ok := re.src.(Budget)
+	budget, ok := re.src.(Budget)
 	if !ok {
 		return nil
 	}
 	size := re.bytes
 	for _, ref := range refs {
-		size += s.Size(ref)
+		size += budget.Size(ref)
 	}
 	return re.reserve(ctx, size)
 }
@@ -54,9 +54,9 @@ func (re *request) reserve(ctx context.Context, size int) error {
 // resize adjusts the reservation to the finished plan. It is held until the response is written.
 func (re *request) resize(ctx context.Context, p *plan.Plan) error {
 	size := min(max(p.ConfBytes(), re.bytes), plan.MaxConfs)
-	switch s, _ := re.src.(Budget); {
+	switch budget, _ := re.src.(Budget); {
 	case re.held > 0:
-		s.Free(re.held - size)
+		budget.Free(re.held - size)
 		re.held = size
 	case size > smallPlan:
 		return re.hold(ctx, size)
@@ -65,11 +65,11 @@ func (re *request) resize(ctx context.Context, p *plan.Plan) error {
 }
 
 func (re *request) hold(ctx context.Context, size int) error {
-	s, ok := re.src.(Budget)
+	budget, ok := re.src.(Budget)
 	if !ok {
 		return nil
 	}
-	if err := s.Hold(ctx, size); err != nil {
+	if err := budget.Hold(ctx, size); err != nil {
 		object := "planner"
 		if re.in.Pod != nil {
 			object = re.ref().String()
@@ -85,8 +85,8 @@ func (re *request) hold(ctx context.Context, size int) error {
 
 // free releases the reservation.
 func (re *request) free() {
-	if s, ok := re.src.(Budget); ok && re.held > 0 {
-		s.Free(re.held)
+	if budget, ok := re.src.(Budget); ok && re.held > 0 {
+		budget.Free(re.held)
 	}
 	re.held = 0
 }

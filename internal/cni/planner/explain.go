@@ -20,19 +20,19 @@ func Explain(ctx context.Context, in plan.Input, src Source, file func(plan.Need
 	if in.Files == nil {
 		in.Files = map[plan.Need]plan.File{}
 	}
-	a := &request{src: src, in: in}
-	defer a.free()
+	re := &request{src: src, in: in}
+	defer re.free()
 	for {
-		out, err := a.run(ctx)
+		out, err := re.run(ctx)
 		if len(out.NeedFiles) == 0 {
-			out.Warnings = validate.Warnings(a.in, out.Warnings)
+			out.Warnings = validate.Warnings(re.in, out.Warnings)
 			return out, err
 		}
 		for _, need := range out.NeedFiles {
-			if _, asked := a.in.Files[need]; asked {
+			if _, asked := re.in.Files[need]; asked {
 				return plan.Output{}, cnierr.New(cnierr.Internal, "plan", "", "requested %s twice", need)
 			}
-			a.in.Files[need] = file(need)
+			re.in.Files[need] = file(need)
 		}
 	}
 }

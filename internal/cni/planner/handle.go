@@ -89,11 +89,11 @@ func handOver(ctx context.Context, req protocol.HandoverRequest, open Open) prot
 	if err != nil {
 		return protocol.Response{Error: protocol.NewError(err)}
 	}
-	h, ok := src.(DeviceMover)
+	mover, ok := src.(DeviceMover)
 	if !ok {
 		return protocol.Response{Error: protocol.NewError(unsupported("move claimed devices", "the network driver"))}
 	}
-	if err := h.Handover(ctx, req); err != nil {
+	if err := mover.Handover(ctx, req); err != nil {
 		return protocol.Response{Error: protocol.NewError(err)}
 	}
 	return protocol.Response{Done: true}

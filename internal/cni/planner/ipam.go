@@ -39,11 +39,11 @@ type Allocator interface {
 // makePlan is plan.Make in the Source's IPAM mode, and for the Source's node if it allocates addresses.
 func (re *request) makePlan(ctx context.Context) (plan.Output, error) {
 	out, err := re.makeInMode(ctx)
-	a, allocates := re.src.(Allocator)
+	allocator, allocates := re.src.(Allocator)
 	if !out.WantsNodeLabels || !allocates {
 		return out, err
 	}
-	labels, err := a.NodeLabels(ctx)
+	labels, err := allocator.NodeLabels(ctx)
 	if err != nil {
 		return plan.Output{}, cnierr.New(cnierr.TryLater, re.ref().String(), "", "%w", err)
 	}
@@ -86,11 +86,11 @@ func allocate(ctx context.Context, req protocol.AllocateRequest, open Open) ([]i
 	if err != nil {
 		return nil, err
 	}
-	a, ok := src.(Allocator)
+	allocator, ok := src.(Allocator)
 	if !ok {
 		return nil, unsupported("allocate addresses", "weft-agent")
 	}
-	return a.Allocate(ctx, req)
+	return allocator.Allocate(ctx, req)
 }
 
 func decline(ctx context.Context, req protocol.DeclineRequest, open Open) error {
@@ -98,11 +98,11 @@ func decline(ctx context.Context, req protocol.DeclineRequest, open Open) error 
 	if err != nil {
 		return err
 	}
-	a, ok := src.(Allocator)
+	allocator, ok := src.(Allocator)
 	if !ok {
 		return unsupported("decline addresses", "weft-agent")
 	}
-	if err := a.Decline(ctx, req); err != nil {
+	if err := allocator.Decline(ctx, req); err != nil {
 		return cnierr.New(cnierr.TryLater, "", "", "%w", err)
 	}
 	return nil

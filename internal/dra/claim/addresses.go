@@ -141,7 +141,7 @@ func routesOf(r ipam.Request) (routes []kernel.StaticRoute, _ error) {
 		gateways = append(gateways, static.Gateway)
 	}
 	for i, route := range routes {
-		n := slices.IndexFunc(gateways, func(a netip.Addr) bool { return a.BitLen() == route.Destination.Addr().BitLen() })
+		n := slices.IndexFunc(gateways, func(gateway netip.Addr) bool { return gateway.BitLen() == route.Destination.Addr().BitLen() })
 		if n >= 0 && !route.Gateway.IsValid() {
 			routes[i].Gateway = gateways[n]
 		}
@@ -155,9 +155,9 @@ func (c *Claims) consumerName(ctx context.Context, body record.Claim) (string, e
 	if err != nil {
 		return "", err
 	}
-	for _, r := range claim.Status.ReservedFor {
-		if r.UID == podOf(body) {
-			return r.Name, nil
+	for _, ref := range claim.Status.ReservedFor {
+		if ref.UID == podOf(body) {
+			return ref.Name, nil
 		}
 	}
 	return "", fmt.Errorf("the claim is no longer reserved for the pod with UID %s", podOf(body))
@@ -184,8 +184,8 @@ func (c *Claims) leaseAddresses(ctx context.Context, rec *journal.Record, body *
 	}
 	for i, d := range devices {
 		d.Lease.Result = &results[i]
-		for _, a := range slices.Concat(results[i].Addresses, requests[i].Static) {
-			d.Addressing.Addrs = append(d.Addressing.Addrs, a.Address)
+		for _, addr := range slices.Concat(results[i].Addresses, requests[i].Static) {
+			d.Addressing.Addrs = append(d.Addressing.Addrs, addr.Address)
 		}
 	}
 	if err := writeIntent(rec.Extend, *body, c.cfg.Boot); err != nil {

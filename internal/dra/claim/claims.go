@@ -51,7 +51,7 @@ type store interface {
 }
 
 type rows interface {
-	Put(a device.Allocation)
+	Put(row device.Allocation)
 	Remove(key device.Key)
 	Restored()
 }
@@ -190,10 +190,10 @@ func (c *Claims) Close() error {
 func (c *Claims) Ready(pod types.UID) error {
 	errs := []error{c.reservations.unreadOf(pod)}
 	seen := map[types.UID]bool{}
-	for _, a := range c.cfg.Store.Allocations() {
-		if a.PodUID == pod && !seen[a.ClaimUID] {
-			seen[a.ClaimUID] = true
-			errs = append(errs, c.reservations.notReadyError(a.ClaimUID))
+	for _, row := range c.cfg.Store.Allocations() {
+		if row.PodUID == pod && !seen[row.ClaimUID] {
+			seen[row.ClaimUID] = true
+			errs = append(errs, c.reservations.notReadyError(row.ClaimUID))
 		}
 	}
 	return errors.Join(errs...)
@@ -227,28 +227,28 @@ func (c *Claims) acquire(ctx context.Context, uid types.UID) (*journal.Record, c
 	if err != nil && !replaced {
 		return nil, claimState{}, fmt.Errorf("record of claim %s: %w", uid, err)
 	}
-	l, err := decodeState(rec.State(), c.cfg.Boot)
+	state, err := decodeState(rec.State(), c.cfg.Boot)
 	if err != nil {
 		// The checksums match but the content is invalid.
-		l = claimState{}
+		state = claimState{}
 		corrupt = &journal.CorruptError{Key: key, Reason: err.Error(), Path: c.records.QuarantineDir()}
 		if err := rec.Quarantine(corrupt.Reason); err != nil {
 			return nil, claimState{}, errors.Join(err, rec.Close())
 		}
 	}
 	if corrupt != nil {
-		c.reportCorrupt(corrupt, l)
+		c.reportCorrupt(corrupt, state)
 	}
-	return rec, l, nil
+	return rec, state, nil
 }
 
 // reportCorrupt logs a corrupt record, and emits an event if the claim is known.
-func (c *Claims) reportCorrupt(corrupt *journal.CorruptError, l claimState) {
-	known := l.phase != none
+func (c *Claims) reportCorrupt(corrupt *journal.CorruptError, state claimState) {
+	known := state.phase != none
 	c.cfg.Log.Error("claim record is corrupt; moved it to quarantine",
 		"claim_uid", corrupt.Key, "file", corrupt.Path, "reason", corrupt.Reason, "intent_known", known)
 	if known {
-		c.event(nameOf(l.body), types.UID(l.body.UID), corev1.EventTypeWarning, "RecordCorrupt",
+		c.event(nameOf(state.body), types.UID(state.body.UID), corev1.EventTypeWarning, "RecordCorrupt",
 			"Moved the corrupt claim record to "+corrupt.Path+"; using the device list recovered from it.")
 	}
 }
@@ -256,13 +256,13 @@ func (c *Claims) reportCorrupt(corrupt *journal.CorruptError, l claimState) {
 // salvage rebuilds a record from the valid lines of a corrupt one. A device without a surviving phase
 // is assumed to have been modified and not restored.
 func (c *Claims) salvage(corrupt *journal.CorruptError) (in journal.Intent, phases []journal.Phase, known bool) {
-	l, err := decodeState(corrupt.State, c.cfg.Boot)
-	if err != nil || l.phase == none {
+	state, err := decodeState(corrupt.State, c.cfg.Boot)
+	if err != nil || state.phase == none {
 		return in, nil, false
 	}
-	l.body.Kept = l.body.Kept || l.phase == ready
+	state.body.Kept = state.body.Kept || state.phase == ready
 	in = corrupt.State.Intents[len(corrupt.State.Intents)-1]
-	if in.Body, err = json.Marshal(l.body); err != nil {
+	if in.Body, err = json.Marshal(state.body); err != nil {
 		return in, nil, false
 	}
 	last := map[int]journal.Phase{}
@@ -271,14 +271,14 @@ func (c *Claims) salvage(corrupt *journal.CorruptError) (in journal.Intent, phas
 			last[p.Item] = p
 		}
 	}
-	for i := range l.body.Devices {
+	for i := range state.body.Devices {
 		p, recorded := last[i]
 		if !recorded {
 			p = journal.Phase{Phase: journal.Attempting, Item: i}
 		}
 		phases = append(phases, p)
 	}
-	if l.phase == releasing {
+	if state.phase == releasing {
 		phases = append(phases, journal.Phase{Phase: journal.Undoing, Item: journal.WholeCall})
 	}
 	return in, phases, true

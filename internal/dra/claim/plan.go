@@ -80,11 +80,11 @@ func entriesOf(claim *resourceapi.ResourceClaim, driver string) (all []configEnt
 		return nil
 	}
 	for _, source := range []resourceapi.AllocationConfigSource{resourceapi.AllocationConfigSourceClass, resourceapi.AllocationConfigSourceClaim} {
-		for i, c := range claim.Status.Allocation.Devices.Config {
-			if c.Source != source || c.Opaque == nil || c.Opaque.Driver != driver {
+		for i, config := range claim.Status.Allocation.Devices.Config {
+			if config.Source != source || config.Opaque == nil || config.Opaque.Driver != driver {
 				continue
 			}
-			e := configEntry{requests: c.Requests, field: fmt.Sprintf("config[%d] (%s)", i, source), raw: c.Opaque.Parameters.Raw}
+			e := configEntry{requests: config.Requests, field: fmt.Sprintf("config[%d] (%s)", i, source), raw: config.Opaque.Parameters.Raw}
 			e.params, e.err = v2alpha1.ReadParameters(e.raw)
 			all = append(all, e)
 		}
@@ -98,22 +98,22 @@ func entryErrors(entries []configEntry, claim types.NamespacedName, results []re
 		of := func(r resourceapi.DeviceRequestAllocationResult) bool { return applies(e.requests, r.Request) }
 		if i := slices.IndexFunc(results, of); e.err != nil && i >= 0 {
 			const limit = 200
-			f := &Error{Claim: claim, Field: e.field, Value: string(e.raw[:min(len(e.raw), limit)]), Reason: "invalid parameters", Err: e.err}
+			problem := &Error{Claim: claim, Field: e.field, Value: string(e.raw[:min(len(e.raw), limit)]), Reason: "invalid parameters", Err: e.err}
 			if len(e.requests) > 0 {
-				f.Request = results[i].Request
-				f.Device = results[i].Device
+				problem.Request = results[i].Request
+				problem.Device = results[i].Device
 			}
-			errs = append(errs, f)
+			errs = append(errs, problem)
 		}
 	}
 	return errs
 }
 
 // plan validates a claim and returns what to prepare. The error joins every *Error and *BusyError.
-func plan(claim *resourceapi.ResourceClaim, v planInput) (claimPlan, error) {
+func plan(claim *resourceapi.ResourceClaim, in planInput) (claimPlan, error) {
 	name := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
-	p := claimPlan{body: record.Claim{Namespace: claim.Namespace, Name: claim.Name, UID: string(claim.UID), Driver: v.driver}}
-	results := driverResults(claim, v.driver)
+	p := claimPlan{body: record.Claim{Namespace: claim.Namespace, Name: claim.Name, UID: string(claim.UID), Driver: in.driver}}
+	results := driverResults(claim, in.driver)
 	if len(results) == 0 {
 		return p, nil
 	}
@@ -122,19 +122,19 @@ func plan(claim *resourceapi.ResourceClaim, v planInput) (claimPlan, error) {
 		return p, err
 	}
 	p.body.PodUIDs = []string{string(pod)}
-	errs := entryErrors(v.entries, name, results)
+	errs := entryErrors(in.entries, name, results)
 	for _, result := range results {
-		d, dev, err := planDevice(claim, result, v)
+		d, dev, err := planDevice(claim, result, in)
 		mine := newDeviceUse(name, claim.UID, pod, d)
 		if err != nil || dev == nil {
 			// Another claim's driver or pod can make the device look unusable until it is released.
-			errs = append(errs, err, checkConflict(mine, d.Request, v.uses))
+			errs = append(errs, err, checkConflict(mine, d.Request, in.uses))
 			continue
 		}
-		mine.ifName = v.name(dev.Manager(), dev, d.Config, nil)
+		mine.ifName = in.name(dev.Manager(), dev, d.Config, nil)
 		mine.explicit = d.Config.PodIfName != ""
 		mine.vfio = d.Config.Driver != ""
-		errs = append(errs, checkConflict(mine, d.Request, v.uses), checkGroup(mine, d.Request, dev, v), checkDuplicate(p.body.Devices, d, name))
+		errs = append(errs, checkConflict(mine, d.Request, in.uses), checkGroup(mine, d.Request, dev, in), checkDuplicate(p.body.Devices, d, name))
 		p.body.Devices = append(p.body.Devices, d)
 		p.devices = append(p.devices, dev)
 		p.uses = append(p.uses, mine)
@@ -168,9 +168,9 @@ func shareOf(r resourceapi.DeviceRequestAllocationResult) string {
 // consumer returns the pod that gets a claim's devices. A link can be in only one pod, so
 // this is the first pod that the claim is reserved for; PassOn serves the others later.
 func consumer(claim *resourceapi.ResourceClaim) (types.UID, error) {
-	for _, r := range claim.Status.ReservedFor {
-		if r.APIGroup == "" && r.Resource == "pods" {
-			return r.UID, nil
+	for _, ref := range claim.Status.ReservedFor {
+		if ref.APIGroup == "" && ref.Resource == "pods" {
+			return ref.UID, nil
 		}
 	}
 	return "", &Error{
@@ -180,12 +180,12 @@ func consumer(claim *resourceapi.ResourceClaim) (types.UID, error) {
 }
 
 func isReservedFor(claim *resourceapi.ResourceClaim, pod types.UID) bool {
-	return slices.ContainsFunc(claim.Status.ReservedFor, func(r resourceapi.ResourceClaimConsumerReference) bool { return r.UID == pod })
+	return slices.ContainsFunc(claim.Status.ReservedFor, func(ref resourceapi.ResourceClaimConsumerReference) bool { return ref.UID == pod })
 }
 
 // planDevice validates one result. It returns neither device nor error if the parameters are invalid,
 // which entryErrors reports.
-func planDevice(claim *resourceapi.ResourceClaim, r resourceapi.DeviceRequestAllocationResult, v planInput) (record.Device, device.Device, error) {
+func planDevice(claim *resourceapi.ResourceClaim, r resourceapi.DeviceRequestAllocationResult, in planInput) (record.Device, device.Device, error) {
 	problem := func(field, value, reason string, err error) error {
 		return &Error{
 			Claim:   types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name},
@@ -194,18 +194,18 @@ func planDevice(claim *resourceapi.ResourceClaim, r resourceapi.DeviceRequestAll
 	}
 	d := record.Device{Request: r.Request, Slice: r.Pool, Name: r.Device, ShareID: shareOf(r)}
 	var ok bool
-	if d.Pool, ok = userPool(v.node, r.Pool); !ok {
-		return d, nil, problem("pool", r.Pool, "does not belong to node "+v.node, nil)
+	if d.Pool, ok = userPool(in.node, r.Pool); !ok {
+		return d, nil, problem("pool", r.Pool, "does not belong to node "+in.node, nil)
 	}
-	dev, ok := v.device(r.Device)
+	dev, ok := in.device(r.Device)
 	if !ok {
-		return d, nil, problem("", "", "node "+v.node+" no longer has this device", nil)
+		return d, nil, problem("", "", "node "+in.node+" no longer has this device", nil)
 	}
 	d.Manager = string(dev.Manager())
-	if !v.managed(dev.Manager()) {
+	if !in.managed(dev.Manager()) {
 		return d, nil, problem("manager", d.Manager, "unsupported device manager", nil)
 	}
-	if d.Config, ok = parameters(v.entries, r.Request); !ok {
+	if d.Config, ok = parameters(in.entries, r.Request); !ok {
 		return d, nil, nil
 	}
 	if err := checkConfig(dev, d.Config); err != nil {
@@ -237,7 +237,7 @@ func userPool(node, slicePool string) (string, bool) {
 }
 
 // parameters merges the entries for a request. It returns false if one is invalid.
-func parameters(entries []configEntry, request string) (c v2alpha1.DeviceConfig, ok bool) {
+func parameters(entries []configEntry, request string) (config v2alpha1.DeviceConfig, ok bool) {
 	for _, e := range entries {
 		if !applies(e.requests, request) {
 			continue
@@ -245,9 +245,9 @@ func parameters(entries []configEntry, request string) (c v2alpha1.DeviceConfig,
 		if e.err != nil {
 			return v2alpha1.DeviceConfig{}, false
 		}
-		e.params.Over(&c)
+		e.params.Over(&config)
 	}
-	return c, true
+	return config, true
 }
 
 // applies reports whether an entry covers a request, which may be a subrequest ("main/sub").
@@ -297,17 +297,17 @@ func checkConflict(mine deviceUse, request string, uses []deviceUse) error {
 
 // checkGroup rejects a device that needs its whole IOMMU group while another pod uses a member. Groups
 // come from the current inventory.
-func checkGroup(mine deviceUse, request string, dev device.Device, v planInput) error {
+func checkGroup(mine deviceUse, request string, dev device.Device, in planInput) error {
 	group, whole := groupOf(dev)
 	needsWholeGroup := whole || mine.vfio
 	if group == "" || !needsWholeGroup {
 		return nil
 	}
-	for _, u := range v.uses {
+	for _, u := range in.uses {
 		if u.uid == mine.uid || u.pod == mine.pod || u.device == mine.device {
 			continue
 		}
-		if other, ok := v.device(u.device); ok {
+		if other, ok := in.device(u.device); ok {
 			if its, _ := groupOf(other); its == group {
 				return &Error{
 					Claim: mine.claim, Request: request, Device: mine.device, Field: group,
@@ -329,14 +329,14 @@ func groupOf(dev device.Device) (name string, whole bool) {
 
 // nameConflict describes two devices that would get the same name in a pod.
 func nameConflict(mine deviceUse, request string, other deviceUse) *Error {
-	f := &Error{Claim: mine.claim, Request: request, Device: mine.device, Field: "podIfName", Value: mine.ifName}
+	problem := &Error{Claim: mine.claim, Request: request, Device: mine.device, Field: "podIfName", Value: mine.ifName}
 	if !mine.explicit {
-		f.Field = "name in the pod"
+		problem.Field = "name in the pod"
 	}
 	has := "requests the same name"
 	if !other.explicit {
 		has = "keeps the same name from the host"
 	}
-	f.Reason = fmt.Sprintf("claim %s (device %s) of the same pod %s; set a different podIfName on one of them", other.claim, other.device, has)
-	return f
+	problem.Reason = fmt.Sprintf("claim %s (device %s) of the same pod %s; set a different podIfName on one of them", other.claim, other.device, has)
+	return problem
 }

@@ -42,34 +42,34 @@ func newReservations(name podNameFunc) *reservations {
 
 // plan validates a claim and reserves its devices atomically. It calls rows under the lock. Rows that were read
 // earlier could lack a claim that has since exchanged its reservation for rows.
-func (r *reservations) plan(claim *resourceapi.ResourceClaim, v planInput, rows func() []device.Allocation) (claimPlan, error) {
+func (r *reservations) plan(claim *resourceapi.ResourceClaim, in planInput, rows func() []device.Allocation) (claimPlan, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	pod, _ := consumer(claim) //nolint:errcheck // plan reports it
-	for _, a := range rows() {
+	for _, row := range rows() {
 		u := deviceUse{
-			claim: a.Claim, uid: a.ClaimUID, pod: a.PodUID, device: a.DeviceName, share: a.ShareID, explicit: a.Config.PodIfName != "",
-			manager: a.Manager, function: device.FunctionOf(a.PreparedDevice),
+			claim: row.Claim, uid: row.ClaimUID, pod: row.PodUID, device: row.DeviceName, share: row.ShareID, explicit: row.Config.PodIfName != "",
+			manager: row.Manager, function: device.FunctionOf(row.PreparedDevice),
 		}
-		if a.PodUID == pod { // names can only collide within one pod
-			u.ifName = r.name(a.Manager, a.PreparedDevice, a.Config, a.Saved)
+		if row.PodUID == pod { // names can only collide within one pod
+			u.ifName = r.name(row.Manager, row.PreparedDevice, row.Config, row.Saved)
 		}
-		v.uses = append(v.uses, u)
+		in.uses = append(in.uses, u)
 	}
-	v.name = r.name
+	in.name = r.name
 	for _, uses := range r.byClaim {
-		v.uses = append(v.uses, uses...)
+		in.uses = append(in.uses, uses...)
 	}
-	p, err := plan(claim, v)
+	p, err := plan(claim, in)
 	if err == nil && len(p.body.Devices) > 0 {
 		r.byClaim[claim.UID] = p.uses
 	}
 	return p, err
 }
 
-func uses(c record.Claim) (all []deviceUse) {
-	for _, d := range c.Devices {
-		u := newDeviceUse(nameOf(c), types.UID(c.UID), podOf(c), d)
+func uses(body record.Claim) (all []deviceUse) {
+	for _, d := range body.Devices {
+		u := newDeviceUse(nameOf(body), types.UID(body.UID), podOf(body), d)
 		u.ifName = d.Config.PodIfName
 		u.explicit = d.Config.PodIfName != ""
 		all = append(all, u)
@@ -77,22 +77,22 @@ func uses(c record.Claim) (all []deviceUse) {
 	return all
 }
 
-func nameOf(c record.Claim) types.NamespacedName {
-	return types.NamespacedName{Namespace: c.Namespace, Name: c.Name}
+func nameOf(body record.Claim) types.NamespacedName {
+	return types.NamespacedName{Namespace: body.Namespace, Name: body.Name}
 }
 
-func podOf(c record.Claim) types.UID {
-	if len(c.PodUIDs) == 0 {
+func podOf(body record.Claim) types.UID {
+	if len(body.PodUIDs) == 0 {
 		return ""
 	}
-	return types.UID(c.PodUIDs[0])
+	return types.UID(body.PodUIDs[0])
 }
 
 // hold reserves the devices in an existing record.
-func (r *reservations) hold(c record.Claim) {
+func (r *reservations) hold(body record.Claim) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.byClaim[types.UID(c.UID)] = uses(c)
+	r.byClaim[types.UID(body.UID)] = uses(body)
 }
 
 // release drops a reservation once the claim has rows or holds no devices.
@@ -115,9 +115,9 @@ func (r *reservations) unreadOf(pod types.UID) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var errs []error
-	for _, u := range r.unread {
-		if u.pod == pod {
-			errs = append(errs, u.err)
+	for _, unread := range r.unread {
+		if unread.pod == pod {
+			errs = append(errs, unread.err)
 		}
 	}
 	return errors.Join(errs...)
@@ -135,9 +135,9 @@ func (r *reservations) held(except types.UID, rows []device.Allocation) map[devi
 			}
 		}
 	}
-	for _, a := range rows {
-		if a.ClaimUID != except {
-			all[deviceUse{device: a.DeviceName, share: a.ShareID}] = journal.Key(a.ClaimUID)
+	for _, row := range rows {
+		if row.ClaimUID != except {
+			all[deviceUse{device: row.DeviceName, share: row.ShareID}] = journal.Key(row.ClaimUID)
 		}
 	}
 	return all

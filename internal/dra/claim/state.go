@@ -34,76 +34,76 @@ type claimState struct {
 }
 
 // inFirstSetup reports whether the setup is unfinished and has never succeeded, so that no pod has the devices.
-func (s *claimState) inFirstSetup() bool { return s.phase == preparing && !s.body.Kept }
+func (state *claimState) inFirstSetup() bool { return state.phase == preparing && !state.body.Kept }
 
 // repeatingSetup reports whether the setup is unfinished, although the kubelet may consider the claim prepared.
-func (s *claimState) repeatingSetup() bool { return s.phase == preparing && s.body.Kept }
+func (state *claimState) repeatingSetup() bool { return state.phase == preparing && state.body.Kept }
 
 // inEffect reports whether the setup has finished, and no reboot has undone it.
-func (s *claimState) inEffect() bool { return s.phase == ready && s.sameBoot }
+func (state *claimState) inEffect() bool { return state.phase == ready && state.sameBoot }
 
 // device returns the JSON of a device, as prepared if its Setup has finished.
-func (s *claimState) device(i int) json.RawMessage {
-	if p, ok := s.prepared[i]; ok {
-		return p.Dev
+func (state *claimState) device(i int) json.RawMessage {
+	if prepared, ok := state.prepared[i]; ok {
+		return prepared.Dev
 	}
-	return s.body.Devices[i].Dev
+	return state.body.Devices[i].Dev
 }
 
 // overdue reports whether the release has been failing for releaseGrace.
-func (s *claimState) overdue() bool {
-	return !s.releaseStart.IsZero() && time.Since(s.releaseStart) >= releaseGrace
+func (state *claimState) overdue() bool {
+	return !state.releaseStart.IsZero() && time.Since(state.releaseStart) >= releaseGrace
 }
 
 // decodeState replays a record. After a reboot no device counts as touched, because Setup changes only
 // kernel state.
-func decodeState(s journal.State, boot string) (claimState, error) {
-	l := claimState{touched: map[int]bool{}, prepared: map[int]record.Prepared{}}
-	if len(s.Intents) == 0 {
-		return l, nil
+func decodeState(stored journal.State, boot string) (claimState, error) {
+	state := claimState{touched: map[int]bool{}, prepared: map[int]record.Prepared{}}
+	if len(stored.Intents) == 0 {
+		return state, nil
 	}
-	intent := s.Intents[len(s.Intents)-1]
-	if err := json.Unmarshal(intent.Body, &l.body); err != nil {
-		return l, fmt.Errorf("read the journal record of claim %s: %w", intent.Key, err)
+	intent := stored.Intents[len(stored.Intents)-1]
+	if err := json.Unmarshal(intent.Body, &state.body); err != nil {
+		return state, fmt.Errorf("read the journal record of claim %s: %w", intent.Key, err)
 	}
-	l.phase = preparing
-	l.sameBoot = boot == "" || intent.Boot == "" || intent.Boot == boot
-	for _, p := range s.Phases {
-		if err := l.add(p); err != nil {
-			return l, fmt.Errorf("read the journal record of claim %s: %w", intent.Key, err)
+	state.phase = preparing
+	state.sameBoot = boot == "" || intent.Boot == "" || intent.Boot == boot
+	for _, p := range stored.Phases {
+		if err := state.add(p); err != nil {
+			return state, fmt.Errorf("read the journal record of claim %s: %w", intent.Key, err)
 		}
 	}
-	if !l.sameBoot {
-		clear(l.touched)
+	if !state.sameBoot {
+		clear(state.touched)
 	}
-	return l, nil
+	return state, nil
 }
 
-func (s *claimState) add(p journal.Phase) error {
-	if p.Item < journal.WholeCall || p.Item >= len(s.body.Devices) {
+func (state *claimState) add(p journal.Phase) error {
+	if p.Item < journal.WholeCall || p.Item >= len(state.body.Devices) {
 		return fmt.Errorf("device index %d is out of range", p.Item)
 	}
 	switch p.Phase {
 	case journal.Attempting, journal.Started:
-		s.touched[p.Item] = true
+		state.touched[p.Item] = true
 	case journal.Done:
 		if p.Item == journal.WholeCall {
-			s.phase = ready
+			state.phase = ready
 			return nil
 		}
 		var prepared record.Prepared
 		if err := json.Unmarshal(p.Result, &prepared); err != nil {
 			return fmt.Errorf("device %d: %w", p.Item, err)
 		}
-		s.touched[p.Item] = true
-		s.prepared[p.Item] = prepared
+		state.touched[p.Item] = true
+		state.prepared[p.Item] = prepared
 	case journal.Undoing:
-		s.releaseStart = cmp.Or(s.releaseStart, p.Time)
-		s.phase = releasing
+		state.releaseStart = cmp.Or(state.releaseStart, p.Time)
+		state.phase = releasing
 	case journal.Displacing: // used only in CNI records
 	case journal.Undone:
-		s.phase = releasing
-		delete(s.touched, p.Item)
+		state.phase = releasing
+		delete(state.touched, p.Item)
 	}
 	return nil
 }

@@ -156,7 +156,7 @@ func sameJSON(a, b []byte) bool {
 // readEntry decodes a status entry written by Weft or Cilium. The manager name is case-insensitive and
 // the config is optional.
 func readEntry(e resourceapi.AllocatedDeviceStatus) (record.Device, error) {
-	var s statusData
+	var stored statusData
 	fail := func(field string, err error) (record.Device, error) {
 		return record.Device{}, fmt.Errorf("status entry of device %s: %s: %w", e.Device, field, err)
 	}
@@ -164,18 +164,18 @@ func readEntry(e resourceapi.AllocatedDeviceStatus) (record.Device, error) {
 	if len(data) == 0 {
 		return fail("data", errEmpty)
 	}
-	if err := json.Unmarshal(data, &s); err != nil {
+	if err := json.Unmarshal(data, &stored); err != nil {
 		return fail("data", err)
 	}
-	if s.Manager == "" {
+	if stored.Manager == "" {
 		return fail("data.Manager", errEmpty)
 	}
-	if len(s.Dev) == 0 || string(s.Dev) == "null" {
+	if len(stored.Dev) == 0 || string(stored.Dev) == "null" {
 		return fail("data.Dev", errEmpty)
 	}
-	config, err := v2alpha1.ParseStored(s.Config)
+	config, err := v2alpha1.ParseStored(stored.Config)
 	if err != nil {
 		return fail("data.Config", err)
 	}
-	return record.Device{Manager: strings.ToLower(s.Manager), Dev: s.Dev, Config: config, Saved: s.Saved, Addressing: s.Addressing, Pool: s.LogicalPool}, nil
+	return record.Device{Manager: strings.ToLower(stored.Manager), Dev: stored.Dev, Config: config, Saved: stored.Saved, Addressing: stored.Addressing, Pool: stored.LogicalPool}, nil
 }

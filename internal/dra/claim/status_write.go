@@ -23,15 +23,15 @@ import (
 
 // writeStatus updates a prepared claim's status. A failure is reported and retried, and does not block
 // the pod.
-func (c *Claims) writeStatus(ctx context.Context, claim *resourceapi.ResourceClaim, l claimState) {
+func (c *Claims) writeStatus(ctx context.Context, claim *resourceapi.ResourceClaim, state claimState) {
 	limited, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	err := c.putEntries(limited, claim, l)
+	err := c.putEntries(limited, claim, state)
 	if err == nil {
 		return
 	}
-	name := nameOf(l.body)
-	c.cfg.Log.Warn("cannot update claim status; retrying", "claim", name.String(), "claim_uid", l.body.UID, "error", err)
+	name := nameOf(state.body)
+	c.cfg.Log.Warn("cannot update claim status; retrying", "claim", name.String(), "claim_uid", state.body.UID, "error", err)
 	message := "The devices are prepared, but updating the claim status failed and will be retried"
 	if isForbidden(err) { // the hint goes first because events are truncated
 		message += " (since Kubernetes 1.36 a driver needs the verbs associated-node:update and :patch on resourceclaims/driver, as in Weft's manifests)"
@@ -52,17 +52,17 @@ func isForbidden(err error) bool {
 	if !apierrors.IsInvalid(err) || !errors.As(err, &status) || status.Status().Details == nil {
 		return false
 	}
-	return slices.ContainsFunc(status.Status().Details.Causes, func(c metav1.StatusCause) bool {
-		return c.Type == metav1.CauseTypeForbidden && strings.HasPrefix(c.Field, entries)
+	return slices.ContainsFunc(status.Status().Details.Causes, func(cause metav1.StatusCause) bool {
+		return cause.Type == metav1.CauseTypeForbidden && strings.HasPrefix(cause.Field, entries)
 	})
 }
 
 // putEntries adds the driver's entries to the status with at most one successful write.
-func (c *Claims) putEntries(ctx context.Context, claim *resourceapi.ResourceClaim, l claimState) error {
+func (c *Claims) putEntries(ctx context.Context, claim *resourceapi.ResourceClaim, state claimState) error {
 	var entries []resourceapi.AllocatedDeviceStatus
 	var errs []error
-	for i, d := range l.body.Devices {
-		e, err := entry(l.body.Driver, d, l.prepared[i], claim.Generation)
+	for i, d := range state.body.Devices {
+		e, err := entry(state.body.Driver, d, state.prepared[i], claim.Generation)
 		if err != nil {
 			errs = append(errs, err)
 			continue
@@ -80,7 +80,7 @@ func (c *Claims) putEntries(ctx context.Context, claim *resourceapi.ResourceClai
 	}
 	start := time.Now()
 	err := c.cfg.API.WriteStatus(ctx, claim, func(fresh *resourceapi.ResourceClaim) bool {
-		if fresh.UID != claim.UID || !sameDevices(l.body, fresh, l.body.Driver) {
+		if fresh.UID != claim.UID || !sameDevices(state.body, fresh, state.body.Driver) {
 			return false // it has been replaced or deallocated
 		}
 		return merge(fresh, entries)
@@ -101,15 +101,15 @@ func (c *Claims) writeLater(name types.NamespacedName, uid types.UID, after time
 func (c *Claims) writeAgain(ctx context.Context, name types.NamespacedName, uid types.UID) error {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	state, err := c.records.Read(journal.Key(uid))
+	stored, err := c.records.Read(journal.Key(uid))
 	if err != nil {
 		return nil //nolint:nilerr // without a record there is nothing to write
 	}
-	l, err := decodeState(state, c.cfg.Boot)
-	if err != nil || l.phase != ready {
+	state, err := decodeState(stored, c.cfg.Boot)
+	if err != nil || state.phase != ready {
 		return nil //nolint:nilerr // not prepared
 	}
-	if err := c.putCurrentEntries(ctx, name, uid, l); err != nil {
+	if err := c.putCurrentEntries(ctx, name, uid, state); err != nil {
 		err = fmt.Errorf("write the status of claim %s: %w", name, err)
 		c.cfg.Log.DebugContext(ctx, "cannot update claim status; retrying", "claim", name.String(), "claim_uid", uid, "error", err)
 		return err
@@ -118,10 +118,10 @@ func (c *Claims) writeAgain(ctx context.Context, name types.NamespacedName, uid 
 }
 
 // putCurrentEntries is putEntries for the claim's current version, if it still exists.
-func (c *Claims) putCurrentEntries(ctx context.Context, name types.NamespacedName, uid types.UID, l claimState) error {
+func (c *Claims) putCurrentEntries(ctx context.Context, name types.NamespacedName, uid types.UID, state claimState) error {
 	claim, err := c.findClaim(ctx, name, uid)
 	if err != nil || claim == nil {
 		return err
 	}
-	return c.putEntries(ctx, claim, l)
+	return c.putEntries(ctx, claim, state)
 }

@@ -38,11 +38,11 @@ func openRecords(stateDir string) (*journal.Store, error) {
 
 // readState reads a record without its lock. A missing record has the phase none.
 func readState(records *journal.Store, key journal.Key, boot string) (claimState, error) {
-	state, err := records.Read(key)
+	stored, err := records.Read(key)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return claimState{}, err
 	}
-	return decodeState(state, boot)
+	return decodeState(stored, boot)
 }
 
 // TokenState reads from disk whether a claim still holds the address that it leased with a token. A
@@ -54,11 +54,11 @@ func TokenState(stateDir, name, token string, addr netip.Addr) (ipam.TokenState,
 	}
 	defer records.Close()
 	key := journal.Key(strings.TrimPrefix(name, RecordPrefix))
-	l, err := readState(records, key, "")
+	state, err := readState(records, key, "")
 	if err != nil {
 		return ipam.TokenLive, err
 	}
-	for _, d := range l.body.Devices {
+	for _, d := range state.body.Devices {
 		has := slices.ContainsFunc(d.Addressing.Addrs, func(p netip.Prefix) bool { return p.Addr() == addr })
 		if d.Lease == nil && has { // adopted from the claim's status
 			return ipam.TokenLive, nil
@@ -89,10 +89,10 @@ func InUse(stateDir string) (uses []lease.Use, _ error) {
 	keys, err := records.Keys()
 	errs := []error{err}
 	for _, key := range keys {
-		l, err := readState(records, key, journal.BootID())
+		state, err := readState(records, key, journal.BootID())
 		errs = append(errs, err)
-		for _, d := range l.body.Devices {
-			if use, answered := useOf(l.body, d); answered && l.sameBoot {
+		for _, d := range state.body.Devices {
+			if use, answered := useOf(state.body, d); answered && state.sameBoot {
 				uses = append(uses, use)
 			}
 		}

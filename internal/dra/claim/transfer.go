@@ -48,48 +48,48 @@ func (c *Claims) passOnIfReserved(ctx context.Context, name types.NamespacedName
 
 // passOn also takes over an unfinished transfer to a pod that is no longer among the consumers.
 func (c *Claims) passOn(ctx context.Context, uid, from, to types.UID, consumers ...types.UID) error {
-	rec, l, err := c.acquire(ctx, uid)
+	rec, state, err := c.acquire(ctx, uid)
 	if err != nil {
 		return err
 	}
 	defer rec.Close() //nolint:errcheck // the writes have been checked
-	pod := podOf(l.body)
-	resuming := l.repeatingSetup() && pod == to
+	pod := podOf(state.body)
+	resuming := state.repeatingSetup() && pod == to
 	if !resuming {
-		withPreviousPod := l.inEffect() && pod == from
-		abandoned := l.repeatingSetup() && l.sameBoot && !slices.Contains(consumers, pod)
+		withPreviousPod := state.inEffect() && pod == from
+		abandoned := state.repeatingSetup() && state.sameBoot && !slices.Contains(consumers, pod)
 		if !withPreviousPod && !abandoned {
 			return nil
 		}
-		if err := c.beginTransfer(ctx, rec, &l, from, to); err != nil {
+		if err := c.beginTransfer(ctx, rec, &state, from, to); err != nil {
 			return err
 		}
 		c.tokensChanged(uid)
 	}
-	_, err = c.setUpAgain(ctx, rec, l)
+	_, err = c.setUpAgain(ctx, rec, state)
 	return err
 }
 
 // beginTransfer takes the devices from the previous pod, and writes the intent for the next.
-func (c *Claims) beginTransfer(ctx context.Context, rec *journal.Record, l *claimState, from, to types.UID) error {
-	c.markReleasing(l.body) // blocks hand-overs to the previous pod
+func (c *Claims) beginTransfer(ctx context.Context, rec *journal.Record, state *claimState, from, to types.UID) error {
+	c.markReleasing(state.body) // blocks hand-overs to the previous pod
 	// The links must leave the previous pod first, because writing the new intent releases their addresses.
-	if err := c.returnLinks(ctx, l.body, from); err != nil {
+	if err := c.returnLinks(ctx, state.body, from); err != nil {
 		return err
 	}
-	if err := c.reset(ctx, *l); err != nil {
+	if err := c.reset(ctx, *state); err != nil {
 		return err
 	}
-	l.body.PodUIDs = []string{string(to)}
-	l.body.Kept = true
-	dropAddresses(&l.body) // a lease names its pod
-	return begin(rec, l.body, c.cfg.Boot)
+	state.body.PodUIDs = []string{string(to)}
+	state.body.Kept = true
+	dropAddresses(&state.body) // a lease names its pod
+	return begin(rec, state.body, c.cfg.Boot)
 }
 
 // reset discards the previous pod's changes to a claim's devices. It needs no journal entry:
 // until the new intent is written, the next pod's sandbox triggers the transfer again.
-func (c *Claims) reset(ctx context.Context, l claimState) error {
-	for _, d := range remaining(l).body.Devices {
+func (c *Claims) reset(ctx context.Context, state claimState) error {
+	for _, d := range remaining(state).body.Devices {
 		m, dev, err := c.restore(d, d.Dev)
 		if err != nil {
 			return fmt.Errorf("reset device %s: %w", d.Name, err)
@@ -110,8 +110,8 @@ func (c *Claims) reservedFor(ctx context.Context, name types.NamespacedName, uid
 	if claim == nil {
 		return nil, nil
 	}
-	for _, r := range claim.Status.ReservedFor {
-		pods = append(pods, r.UID)
+	for _, ref := range claim.Status.ReservedFor {
+		pods = append(pods, ref.UID)
 	}
 	return pods, nil
 }

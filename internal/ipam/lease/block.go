@@ -26,7 +26,7 @@ type place struct {
 	addr  netip.Addr
 }
 
-func (p place) block() place { return place{p.space, blockOf(p.addr).Addr()} }
+func (pl place) block() place { return place{pl.space, blockOf(pl.addr).Addr()} }
 
 // block is the result of one list, updated with this node's later writes.
 type block struct {
@@ -39,8 +39,8 @@ type block struct {
 }
 
 func offset(addr netip.Addr) int {
-	b := addr.As16()
-	return (int(b[14])<<8 | int(b[15])) % (1 << blockBits)
+	raw := addr.As16()
+	return (int(raw[14])<<8 | int(raw[15])) % (1 << blockBits)
 }
 
 func (b *block) has(offset int) bool { return b != nil && b.taken[offset] }
@@ -93,10 +93,10 @@ func (p *picker) list(ctx context.Context, at place, b *block) error {
 	if err != nil {
 		delete(p.blocks, at)
 		// A caller that gave up says nothing about the server, and concurrent failures count once.
-		if f := &p.failure; !errors.Is(ctx.Err(), context.Canceled) && !now.Before(f.until) {
-			f.pause.Min, f.pause.Max = minListPause, maxListPause
-			f.err = err
-			f.until = now.Add(f.pause.Next())
+		if failure := &p.failure; !errors.Is(ctx.Err(), context.Canceled) && !now.Before(failure.until) {
+			failure.pause.Min, failure.pause.Max = minListPause, maxListPause
+			failure.err = err
+			failure.until = now.Add(failure.pause.Next())
 		}
 		return err
 	}

@@ -27,14 +27,14 @@ func Earlier(l *Lease) (addrs []netip.Addr) {
 
 // displaced returns the value of standsInFor for a new address of a claim. It is empty if the pod requested
 // the new address, because the pod then does not want the old one back.
-func displaced(c Claim, s *assignment) string {
-	if s.from.Requested.IsValid() {
+func displaced(c Claim, asg *assignment) string {
+	if asg.from.Requested.IsValid() {
 		return ""
 	}
 	var texts []string
 	for _, addr := range c.Addresses() {
-		sameFamily := addr.BitLen() == s.from.Subnet.Addr().BitLen()
-		if sameFamily && !inRanges(s.request.Ranges, addr) {
+		sameFamily := addr.BitLen() == asg.from.Subnet.Addr().BitLen()
+		if sameFamily && !inRanges(asg.request.Ranges, addr) {
 			texts = append(texts, addr.String())
 		}
 	}
@@ -44,15 +44,15 @@ func displaced(c Claim, s *assignment) string {
 // preferEarlier replaces each of the listed addresses with the one that it stands in for, if the range
 // allows that again. It sends no request for a claim without such an address.
 func (k *claimKeeper) preferEarlier(ctx context.Context, c Claim, assignments []*assignment, listed, skip []netip.Addr) error {
-	for i, s := range assignments {
+	for i, asg := range assignments {
 		others := slices.DeleteFunc(c.Addresses(), func(addr netip.Addr) bool {
-			return !allows(s.from, addr) || slices.Contains(listed, addr) || slices.Contains(skip, addr)
+			return !allows(asg.from, addr) || slices.Contains(listed, addr) || slices.Contains(skip, addr)
 		})
 		if len(others) == 0 {
 			continue
 		}
 		var err error
-		if listed[i], err = k.earliest(ctx, c, s.request.Space, listed[i], others); err != nil {
+		if listed[i], err = k.earliest(ctx, c, asg.request.Space, listed[i], others); err != nil {
 			return err
 		}
 	}

@@ -83,8 +83,8 @@ func Object(space, network string, addr netip.Addr, holders ...Holder) *Lease {
 		ObjectMeta: metav1.ObjectMeta{Name: Name(space, addr), Labels: map[string]string{v1alpha1.BlockLabel: blockName(space, addr)}},
 		Spec:       v1alpha1.LeaseSpec{Space: space, Address: addr.String(), Network: network, Holders: holders},
 	}
-	for _, h := range holders {
-		l.Labels[NodeLabel(h.Node)] = ""
+	for _, holder := range holders {
+		l.Labels[NodeLabel(holder.Node)] = ""
 	}
 	return l
 }
@@ -104,11 +104,11 @@ func withHolders(l *Lease, holders []Holder) *Lease {
 	next := *l
 	next.Labels = map[string]string{}
 	maps.Copy(next.Labels, l.Labels)
-	for _, h := range l.Spec.Holders {
-		delete(next.Labels, NodeLabel(h.Node))
+	for _, holder := range l.Spec.Holders {
+		delete(next.Labels, NodeLabel(holder.Node))
 	}
-	for _, h := range holders {
-		next.Labels[NodeLabel(h.Node)] = ""
+	for _, holder := range holders {
+		next.Labels[NodeLabel(holder.Node)] = ""
 	}
 	next.Spec.Holders = holders
 	return &next

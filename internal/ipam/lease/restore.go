@@ -31,7 +31,7 @@ func (a *Allocator) readUses(ctx context.Context) []Use {
 	defer a.mu.Unlock()
 	a.recorded = []Use{}
 	for _, u := range uses {
-		if n := len(u.Request.Tokens); n > 0 && n == len(u.Result.Addresses) {
+		if tokens := len(u.Request.Tokens); tokens > 0 && tokens == len(u.Result.Addresses) {
 			u.Request.Space = a.currentSpace(&u.Request)
 			a.recorded = append(a.recorded, u)
 		}
@@ -57,14 +57,14 @@ func (a *Allocator) needsLease(u Use) bool {
 	}
 	n := a.networks[u.Request.Network]
 	addr := u.Result.Addresses[0].Address.Addr()
-	static := slices.ContainsFunc(n.Static, func(s ipam.Address) bool { return s.Address.Addr() == addr })
+	static := slices.ContainsFunc(n.Static, func(fixed ipam.Address) bool { return fixed.Address.Addr() == addr })
 	return n.Type == ipam.Type && !static
 }
 
 // checkOwn returns an error if an interface of this node has addr: ErrExists if the address has its
 // lease, and otherwise ErrInUse. Other leases may be missing too, so the node then lists them.
-func (a *Allocator) checkOwn(ctx context.Context, s *assignment, addr netip.Addr) error {
-	name := Name(s.request.Space, addr)
+func (a *Allocator) checkOwn(ctx context.Context, asg *assignment, addr netip.Addr) error {
+	name := Name(asg.request.Space, addr)
 	var holders []Holder
 	for _, h := range a.holds(func(h *hold) bool { return h.name == name }) {
 		holders = append(holders, h.holder)
@@ -75,15 +75,15 @@ func (a *Allocator) checkOwn(ctx context.Context, s *assignment, addr netip.Addr
 		if i < 0 {
 			continue
 		}
-		sameNetwork := u.Request.Network == s.request.Network
-		sameSpace := u.Request.Space == s.request.Space && a.needsLease(u)
+		sameNetwork := u.Request.Network == asg.request.Network
+		sameSpace := u.Request.Space == asg.request.Space && a.needsLease(u)
 		if sameNetwork || sameSpace {
-			holders = append(holders, a.holder(s.holder.Journal, u.Owner, &u.Request, i))
+			holders = append(holders, a.holder(asg.holder.Journal, u.Owner, &u.Request, i))
 		}
 	}
 	a.mu.Unlock()
 	// yields reads records from disk, so it runs without the lock.
-	holders = slices.DeleteFunc(holders, func(h Holder) bool { return a.yields(h, s, addr) })
+	holders = slices.DeleteFunc(holders, func(holder Holder) bool { return a.yields(holder, asg, addr) })
 	if len(holders) == 0 {
 		return nil
 	}
@@ -133,15 +133,15 @@ func (a *Allocator) verify(ctx context.Context, u Use, running bool) error {
 	defer a.recheck(u.Record)
 	assignments := a.assignments(journal, u.Owner, r)
 	errs := a.sched.each(len(assignments), func(i int) error {
-		s := assignments[i]
+		asg := assignments[i]
 		addr := u.Result.Addresses[i].Address.Addr()
-		s.from.Requested = addr
-		s.running = running
-		s.unleased = u.Unleased
+		asg.from.Requested = addr
+		asg.running = running
+		asg.unleased = u.Unleased
 		if slices.Contains(claim.Addresses(), addr) {
-			s.claim = claim.reference()
+			asg.claim = claim.reference()
 		}
-		if err := a.claims.rejoin(ctx, s); err != nil {
+		if err := a.claims.rejoin(ctx, asg); err != nil {
 			return fmt.Errorf("verify the address of %s on network %s: %w", r.Interface, r.Network, err)
 		}
 		return nil

@@ -80,7 +80,7 @@ func (k *claimKeeper) claimHeld(ctx context.Context, u Use, n Network, held []*h
 // another address: sticky was then turned off by mistake, and the next start brings that one back.
 func (c Claim) additions(ranges []ipam.Range, held []*hold) (entries []string) {
 	for _, h := range held {
-		from := ranges[slices.IndexFunc(ranges, func(r ipam.Range) bool { return r.Contains(h.addr) })]
+		from := ranges[slices.IndexFunc(ranges, func(from ipam.Range) bool { return from.Contains(h.addr) })]
 		another := func(addr netip.Addr) bool { return addr != h.addr && from.Contains(addr) }
 		if !slices.Contains(c.Addresses(), h.addr) && !slices.ContainsFunc(c.kept(), another) {
 			entries = append(entries, from.Address(h.addr).Address.String())

@@ -85,23 +85,23 @@ func (a *Allocator) neighbourSpaces(r *ipam.Request, addr netip.Addr) (spaces []
 // checkOtherSpaces returns ErrInUse if the assignment's network leased addr to someone else under an earlier
 // network_name, which protects the pods of a node whose agent has not seen the edit. An address that is
 // being picked must be free on the other networks of its segment too.
-func (a *Allocator) checkOtherSpaces(ctx context.Context, s *assignment, addr netip.Addr) error {
-	spaces, err := a.otherSpaces(ctx, s.request)
+func (a *Allocator) checkOtherSpaces(ctx context.Context, asg *assignment, addr netip.Addr) error {
+	spaces, err := a.otherSpaces(ctx, asg.request)
 	if err != nil {
 		return err
 	}
-	if s.picking {
-		spaces = slices.Concat(spaces, a.neighbourSpaces(s.request, addr))
+	if asg.picking {
+		spaces = slices.Concat(spaces, a.neighbourSpaces(asg.request, addr))
 	}
-	return a.checkSpaces(ctx, s, addr, spaces)
+	return a.checkSpaces(ctx, asg, addr, spaces)
 }
 
-func (a *Allocator) checkSpaces(ctx context.Context, s *assignment, addr netip.Addr, spaces []string) error {
+func (a *Allocator) checkSpaces(ctx context.Context, asg *assignment, addr netip.Addr, spaces []string) error {
 	for _, space := range slices.Compact(slices.Sorted(slices.Values(spaces))) {
-		if space == s.request.Space {
+		if space == asg.request.Space {
 			continue
 		}
-		err := a.checkSpace(ctx, s, addr, space)
+		err := a.checkSpace(ctx, asg, addr, space)
 		if err != nil && !errors.Is(err, ErrMissing) {
 			return err
 		}
@@ -111,16 +111,16 @@ func (a *Allocator) checkSpaces(ctx context.Context, s *assignment, addr netip.A
 
 // checkSpace returns ErrInUse if the lease of addr in another space conflicts with the assignment, and
 // ErrMissing if there is no such lease.
-func (a *Allocator) checkSpace(ctx context.Context, s *assignment, addr netip.Addr, space string) error {
+func (a *Allocator) checkSpace(ctx context.Context, asg *assignment, addr netip.Addr, space string) error {
 	l, err := a.cfg.Store.Get(ctx, Name(space, addr))
 	if err != nil {
 		return err
 	}
-	if l.Spec.Network == s.request.Network {
-		_, err := a.admit(ctx, s, l)
+	if l.Spec.Network == asg.request.Network {
+		_, err := a.admit(ctx, asg, l)
 		return err
 	}
-	if _, apart := a.apart(s.request.Network, l.Spec.Network); s.picking && !apart {
+	if _, apart := a.apart(asg.request.Network, l.Spec.Network); asg.picking && !apart {
 		return ErrInUse
 	}
 	return nil

@@ -61,14 +61,14 @@ func withAnnotation(l *Lease, key, value string) *Lease {
 
 // unblock rescues an allocation that failed with cause, if idle IPAMClaims are in its way. It first tries the
 // workload's own claims, and then asks the operator for an unneeded address. If neither helps, it returns cause.
-func (k *claimKeeper) unblock(ctx context.Context, s *assignment, cause error) error {
+func (k *claimKeeper) unblock(ctx context.Context, asg *assignment, cause error) error {
 	rival, _ := errors.AsType[inUseError](cause)
 	kept := rival.lease != nil && rival.lease.Spec.Claim != nil && len(rival.lease.Spec.Holders) == 0
 	full, isFull := errors.AsType[fullError](cause)
 	if !kept && !isFull {
 		return cause
 	}
-	if joined := k.joinOwn(ctx, s); joined {
+	if joined := k.joinOwn(ctx, asg); joined {
 		return nil
 	}
 	var candidates []*Lease
@@ -77,37 +77,37 @@ func (k *claimKeeper) unblock(ctx context.Context, s *assignment, cause error) e
 	} else if !full.remembered { // this list is made no more often than a search
 		candidates, _ = k.store.Unneeded(ctx) // after an error, the range is full until the next search
 	}
-	l := k.askFor(ctx, s, candidates)
+	l := k.askFor(ctx, asg, candidates)
 	if l == nil {
 		return cause
 	}
-	if err := k.awaitHandOver(ctx, s, l); !errors.Is(err, ErrExists) {
+	if err := k.awaitHandOver(ctx, asg, l); !errors.Is(err, ErrExists) {
 		return err
 	}
 	return cause
 }
 
 // mayTake reports whether l is unneeded and has an address for the assignment.
-func (a *assignment) mayTake(l *Lease) bool {
-	if !Unneeded(l) || len(l.Spec.Holders) > 0 || l.Spec.Space != a.request.Space {
+func (asg *assignment) mayTake(l *Lease) bool {
+	if !Unneeded(l) || len(l.Spec.Holders) > 0 || l.Spec.Space != asg.request.Space {
 		return false
 	}
 	addr := addressOf(l.Name)
-	if addr == a.from.Requested {
+	if addr == asg.from.Requested {
 		return true
 	}
-	return !a.from.Requested.IsValid() && a.pickable.Contains(addr)
+	return !asg.from.Requested.IsValid() && asg.pickable.Contains(addr)
 }
 
 // askFor asks the operator to free one of the leases, and returns it, or nil. An interface that has asked
 // before gets the same answer, so that a pod that retries takes one address from a claim and not several.
-func (k *claimKeeper) askFor(ctx context.Context, s *assignment, leases []*Lease) *Lease {
-	waiter := s.holder.Pod.UID + "/" + s.holder.Interface
-	if i := slices.IndexFunc(leases, func(l *Lease) bool { return s.mayTake(l) && l.Annotations[wantedBy] == waiter }); i >= 0 {
+func (k *claimKeeper) askFor(ctx context.Context, asg *assignment, leases []*Lease) *Lease {
+	waiter := asg.holder.Pod.UID + "/" + asg.holder.Interface
+	if i := slices.IndexFunc(leases, func(l *Lease) bool { return asg.mayTake(l) && l.Annotations[wantedBy] == waiter }); i >= 0 {
 		return leases[i]
 	}
 	for _, l := range leases {
-		if !s.mayTake(l) || Wanted(l) {
+		if !asg.mayTake(l) || Wanted(l) {
 			continue
 		}
 		switch _, err := k.store.Update(ctx, withAnnotation(l, wantedBy, waiter)); {
@@ -121,18 +121,18 @@ func (k *claimKeeper) askFor(ctx context.Context, s *assignment, leases []*Lease
 }
 
 // awaitHandOver leases an address once the operator has freed it. It returns ErrExists if that takes too long.
-func (k *claimKeeper) awaitHandOver(ctx context.Context, s *assignment, l *Lease) error {
+func (k *claimKeeper) awaitHandOver(ctx context.Context, asg *assignment, l *Lease) error {
 	addr := addressOf(l.Name)
 	defer k.node.picker.freed(l.Spec.Space, addr) // the pod's next attempt must look for it
 	create := k.node.createPicked
-	if s.from.Requested.IsValid() {
+	if asg.from.Requested.IsValid() {
 		create = k.node.create
 	}
 	for range handOverTries {
 		if waited := k.sched.pause(ctx, handOverPause); !waited {
 			break
 		}
-		if err := create(ctx, s, addr); !errors.Is(err, ErrExists) {
+		if err := create(ctx, asg, addr); !errors.Is(err, ErrExists) {
 			return err
 		}
 	}

@@ -28,7 +28,7 @@ type guestAddress struct {
 // findGuestAddresses gives each assignment of a migration's target the lease of the guest's address, if any.
 // A running guest cannot change its address, so that lease overrides the claim and the range's limits.
 func (a *Allocator) findGuestAddresses(ctx context.Context, pod Reference, assignments []*assignment) error {
-	if !slices.ContainsFunc(assignments, func(s *assignment) bool { return s.request.VM }) {
+	if !slices.ContainsFunc(assignments, func(asg *assignment) bool { return asg.request.VM }) {
 		return nil
 	}
 	left, err := a.heldByVMI(ctx, pod)
@@ -37,11 +37,11 @@ func (a *Allocator) findGuestAddresses(ctx context.Context, pod Reference, assig
 	}
 	// Equal names are matched first, so that a renamed interface cannot take another interface's address.
 	for _, renamed := range []bool{false, true} {
-		for _, s := range assignments {
-			i := slices.IndexFunc(left, func(g guestAddress) bool { return g.suits(s.request, s.from, renamed) })
-			if i >= 0 && s.guest == nil {
-				s.guest = left[i].lease
-				left = slices.DeleteFunc(left, func(g guestAddress) bool { return g.lease.Spec.Address == s.guest.Spec.Address })
+		for _, asg := range assignments {
+			i := slices.IndexFunc(left, func(g guestAddress) bool { return g.suits(asg.request, asg.from, renamed) })
+			if i >= 0 && asg.guest == nil {
+				asg.guest = left[i].lease
+				left = slices.DeleteFunc(left, func(g guestAddress) bool { return g.lease.Spec.Address == asg.guest.Spec.Address })
 			}
 		}
 	}
@@ -93,7 +93,7 @@ func (a *Allocator) heldBy(ctx context.Context, launchers []Pod) (held []guestAd
 			return nil, err
 		}
 		for _, l := range leases {
-			if i := slices.IndexFunc(l.Spec.Holders, func(h Holder) bool { return h.Pod.UID == p.UID }); i >= 0 {
+			if i := slices.IndexFunc(l.Spec.Holders, func(holder Holder) bool { return holder.Pod.UID == p.UID }); i >= 0 {
 				held = append(held, guestAddress{l, l.Spec.Holders[i]})
 			}
 		}
@@ -107,8 +107,8 @@ func (a *Allocator) heldBy(ctx context.Context, launchers []Pod) (held []guestAd
 
 // joinGuest makes the assignments holders of the guest's addresses, and returns the addresses.
 func (a *Allocator) joinGuest(ctx context.Context, assignments []*assignment) (joined []netip.Addr, _ error) {
-	for _, s := range assignments {
-		l := s.guest
+	for _, asg := range assignments {
+		l := asg.guest
 		if l == nil {
 			continue
 		}
@@ -116,12 +116,12 @@ func (a *Allocator) joinGuest(ctx context.Context, assignments []*assignment) (j
 			return nil, fmt.Errorf("%w: the VM has %s on node %s, whose weft-agent has not shared it yet; check that it is upgraded and running",
 				ErrInUse, l.Spec.Address, l.Spec.Holders[0].Node)
 		}
-		s.claim = l.Spec.Claim
-		s.from.Requested = addressOf(l.Name)
-		if err := a.join(ctx, s, s.from.Requested); err != nil {
+		asg.claim = l.Spec.Claim
+		asg.from.Requested = addressOf(l.Name)
+		if err := a.join(ctx, asg, asg.from.Requested); err != nil {
 			return nil, err
 		}
-		joined = append(joined, s.from.Requested)
+		joined = append(joined, asg.from.Requested)
 	}
 	return joined, nil
 }

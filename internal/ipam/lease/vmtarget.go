@@ -18,12 +18,12 @@ var ErrNotKept = errors.New("the migrating VM does not keep its address")
 // checkZone refuses a migration's target on a node whose ranges lack the subnet of one of the guest's addresses.
 // The migration then fails, and the VM stays reachable on its source. left are the addresses that no assignment gets.
 func (a *Allocator) checkZone(assignments []*assignment, left []guestAddress) error {
-	for _, s := range assignments {
-		r := s.request
-		if !r.VM || !r.ByNode || s.guest != nil || s.from.Outside {
+	for _, asg := range assignments {
+		r := asg.request
+		if !r.VM || !r.ByNode || asg.guest != nil || asg.from.Outside {
 			continue
 		}
-		if i := slices.IndexFunc(left, s.strands); i >= 0 {
+		if i := slices.IndexFunc(left, asg.strands); i >= 0 {
 			return fmt.Errorf("network %s, interface %s: %w: the guest uses %s, and node %s has no range in that subnet, so the VM stays on node %s; "+
 				"cancel the migration and choose a node of its zone, or restart the VM",
 				r.Network, r.Interface, ErrNotKept, left[i].lease.Spec.Address, a.cfg.Node, left[i].holder.Node)
@@ -33,12 +33,12 @@ func (a *Allocator) checkZone(assignments []*assignment, left []guestAddress) er
 }
 
 // strands reports whether the assignment would replace the guest's address with one of another subnet.
-func (a *assignment) strands(g guestAddress) bool {
-	r := a.request
+func (asg *assignment) strands(g guestAddress) bool {
+	r := asg.request
 	addr := addressOf(g.lease.Name)
 	sameNetwork := g.lease.NetworkOf(g.holder) == r.Network
 	sameInterface := g.holder.Interface == r.Interface || g.renamedTo(r)
-	sameFamily := addr.Is4() == a.from.Subnet.Addr().Is4()
+	sameFamily := addr.Is4() == asg.from.Subnet.Addr().Is4()
 	return sameNetwork && sameInterface && sameFamily && !inSubnets(r.Ranges, addr)
 }
 
@@ -54,8 +54,8 @@ func (a *Allocator) CheckTarget(ctx context.Context, pod Reference, requests []i
 		return err
 	}
 	lost := slices.DeleteFunc(held, func(g guestAddress) bool {
-		return slices.ContainsFunc(results, func(r ipam.Result) bool {
-			return slices.ContainsFunc(r.Addresses, func(got ipam.Address) bool { return got.Address.Addr() == addressOf(g.lease.Name) })
+		return slices.ContainsFunc(results, func(result ipam.Result) bool {
+			return slices.ContainsFunc(result.Addresses, func(got ipam.Address) bool { return got.Address.Addr() == addressOf(g.lease.Name) })
 		})
 	})
 	var errs []error

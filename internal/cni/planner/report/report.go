@@ -38,7 +38,7 @@ func report(ctx context.Context, req protocol.ReportRequest, open func(*netconf.
 	if err != nil {
 		return err
 	}
-	r, ok := src.(planner.Reporter)
+	reporter, ok := src.(planner.Reporter)
 	pod := planner.PodRef{Namespace: req.PodNamespace, Name: req.PodName, UID: req.PodUID}
 	switch {
 	case !ok:
@@ -46,19 +46,19 @@ func report(ctx context.Context, req protocol.ReportRequest, open func(*netconf.
 	case pod.Name == "" || pod.Namespace == "":
 		return cnierr.New(cnierr.Internal, "report", "", "pod name or namespace is missing")
 	case req.Error != nil:
-		r.Emit(pod, planner.ErrorEvent(planner.ReasonFailed, req.Error))
+		reporter.Emit(pod, planner.ErrorEvent(planner.ReasonFailed, req.Error))
 		return nil
 	}
 	status, err := StatusOf(req.Attachments)
 	if err != nil {
 		return err
 	}
-	if err := r.Annotate(ctx, pod, plan.StatusAnnotation, status.Merge); err != nil {
+	if err := reporter.Annotate(ctx, pod, plan.StatusAnnotation, status.Merge); err != nil {
 		// Without an agent nothing would write the status later, so every pod fails.
 		return cnierr.New(cnierr.TryLater, "", "", "cannot write network-status: %w", err)
 	}
 	for _, e := range append(AddedEvents(req.Attachments), ConflictEvents(req.Attachments)...) {
-		r.Emit(pod, e)
+		reporter.Emit(pod, e)
 	}
 	return nil
 }
@@ -68,15 +68,15 @@ func report(ctx context.Context, req protocol.ReportRequest, open func(*netconf.
 func AddedEvents(attachments []protocol.ReportAttachment) []planner.Event {
 	var events []planner.Event
 	for _, a := range attachments {
-		r, err := results.Parse(a.Result, a.CNIVersion)
+		result, err := results.Parse(a.Result, a.CNIVersion)
 		if err != nil {
 			continue
 		}
-		if len(r.Current.Interfaces) == 0 && len(r.Current.IPs) == 0 {
+		if len(result.Current.Interfaces) == 0 && len(result.Current.IPs) == 0 {
 			continue
 		}
 		var ips []string
-		for _, ip := range r.Current.IPs {
+		for _, ip := range result.Current.IPs {
 			ips = append(ips, ip.Address.String())
 		}
 		message := fmt.Sprintf("Add %s %v from %s", a.IfName, ips, a.Network)
