@@ -1,12 +1,6 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package lease allocates cluster-wide IP addresses, with one AddressLease object per address.
-//
-// An atomic create decides who gets an address, and every update and delete is conditional, so there is
-// no lock. An Allocator serves one node and releases an address when the node's records show that it is
-// unused. A Collector, in the operator, releases the addresses of dead nodes and deleted IPAMClaims.
-// docs/development/design.md lists the races.
 package lease
 
 import (
