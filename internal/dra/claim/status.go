@@ -177,5 +177,8 @@ func readEntry(e resourceapi.AllocatedDeviceStatus) (record.Device, error) {
 	if err != nil {
 		return fail("data.Config", err)
 	}
-	return record.Device{Manager: strings.ToLower(stored.Manager), Dev: stored.Dev, Config: config, Saved: stored.Saved, Addressing: stored.Addressing, Pool: stored.LogicalPool}, nil
+	return record.Device{
+		Manager: strings.ToLower(stored.Manager), Dev: stored.Dev, Config: config,
+		Saved: stored.Saved, Addressing: stored.Addressing, Pool: stored.LogicalPool,
+	}, nil
 }
