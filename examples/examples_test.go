@@ -302,7 +302,7 @@ func checkStatus(t *testing.T, p sandbox.Pod) {
 // weft prepares a run of the real binary.
 func weft(ctx context.Context, t *testing.T, args ...string) *exec.Cmd {
 	t.Helper()
-	bin := binaries.Weft(t)
+	bin := binaries.Weft(t, "weft", "weft-cni", "weft-planner")
 	if slices.Contains(args, "run") {
 		args = append(args, "--bin-dir", bin+":"+binaries.Plugins(t))
 	}

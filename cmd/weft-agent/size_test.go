@@ -15,7 +15,7 @@ import (
 // method of every Kubernetes type. The agent then grows from 45 to 70 MB, and its resident memory by a fifth.
 func TestLinkerDropsUnusedMethods(t *testing.T) {
 	const limit = 55_000_000
-	info, err := os.Stat(filepath.Join(binaries.Weft(t), "weft-agent"))
+	info, err := os.Stat(filepath.Join(binaries.Weft(t, "weft-agent"), "weft-agent"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -29,7 +29,7 @@ func TestWithPlugin(t *testing.T) {
 	kerneltest.PrivateRun(t)
 	dir := t.TempDir()
 	delegates := binaries.Delegate(t, "pa", "pb")
-	path := binaries.Weft(t) + ":" + delegates
+	path := programs(t) + ":" + delegates
 	log := filepath.Join(dir, "calls.jsonl")
 	netns := filepath.Join(dir, "netns")
 	if err := os.WriteFile(netns, nil, 0o600); err != nil {
@@ -53,7 +53,7 @@ func TestWithPlugin(t *testing.T) {
 		t.Fatal(err)
 	}
 	run := func(verb string) (int, string) {
-		cmd := exec.CommandContext(t.Context(), filepath.Join(binaries.Weft(t), "weft-cni"))
+		cmd := exec.CommandContext(t.Context(), filepath.Join(programs(t), "weft-cni"))
 		cmd.Env = []string{
 			"CNI_COMMAND=" + verb, "CNI_CONTAINERID=cid1", "CNI_IFNAME=eth0", "CNI_NETNS=" + netns, "CNI_PATH=" + path,
 			"CNI_ARGS=IgnoreUnknown=1;K8S_POD_NAMESPACE=default;K8S_POD_NAME=web;K8S_POD_UID=u1",
@@ -140,4 +140,10 @@ func TestWithPlugin(t *testing.T) {
 	if events := s.Events("default"); len(events) != 2 || events[1].Reason != "FailedAddInterface" || !strings.Contains(events[1].Message, `find plugin "pb"`) {
 		t.Errorf("events %+v", events)
 	}
+}
+
+// programs returns the directory with weft-cni and this planner.
+func programs(t *testing.T) string {
+	t.Helper()
+	return binaries.Weft(t, "weft-cni", "weft-planner-kube")
 }

@@ -39,9 +39,9 @@ func TestClaimedWithoutAgent(t *testing.T) {
 	}
 	prepared(t, filepath.Join(dir, "state", "devices"), "u1")
 	for name, refused := range map[string]bool{"web": true, "other": false} {
-		cmd := exec.CommandContext(t.Context(), filepath.Join(binaries.Weft(t), "weft-cni"))
+		cmd := exec.CommandContext(t.Context(), filepath.Join(programs(t), "weft-cni"))
 		cmd.Env = []string{
-			"CNI_COMMAND=ADD", "CNI_CONTAINERID=" + name, "CNI_IFNAME=eth0", "CNI_NETNS=" + netns, "CNI_PATH=" + binaries.Weft(t) + ":" + binaries.Delegate(t, "pa"),
+			"CNI_COMMAND=ADD", "CNI_CONTAINERID=" + name, "CNI_IFNAME=eth0", "CNI_NETNS=" + netns, "CNI_PATH=" + programs(t) + ":" + binaries.Delegate(t, "pa"),
 			"CNI_ARGS=IgnoreUnknown=1;K8S_POD_NAMESPACE=default;K8S_POD_NAME=" + name, // the UID must come from the API server
 		}
 		cmd.Stdin = bytes.NewReader(conf)

@@ -59,7 +59,7 @@ func TestKeysMeanTheSameAsInHostLocal(t *testing.T) {
 func fromHostLocal(t *testing.T, conf string) (all [][]ipam.Address) {
 	t.Helper()
 	for i := range enoughADDs {
-		cmd := exec.CommandContext(t.Context(), filepath.Join(binaries.Plugins(t), "host-local"))
+		cmd := exec.CommandContext(t.Context(), filepath.Join(binaries.Plugins(t, "host-local"), "host-local"))
 		cmd.Stdin = strings.NewReader(conf)
 		cmd.Env = []string{"CNI_COMMAND=ADD", fmt.Sprint("CNI_CONTAINERID=c", i), "CNI_IFNAME=net1", "CNI_NETNS=/unused", "CNI_PATH=/unused"}
 		var result struct{ IPs []ipam.Address }

@@ -51,3 +51,16 @@ func TestDelegateRecords(t *testing.T) {
 		t.Errorf("recorded %+v", first)
 	}
 }
+
+func TestOnlyNamedProgramsAreBuilt(t *testing.T) {
+	t.Setenv("WEFT_TEST_BINARIES", "")
+	for program, dir := range map[string]string{
+		"weft-planner": binaries.Weft(t, "weft-planner"),
+		"host-local":   binaries.Plugins(t, "host-local"),
+	} {
+		files, err := os.ReadDir(dir)
+		if err != nil || len(files) != 1 || files[0].Name() != program {
+			t.Errorf("%s has %v, want only %s: %v", dir, files, program, err)
+		}
+	}
+}

@@ -71,7 +71,7 @@ func Delegates() []string { return []string{"pa", "pb", "pc", "pd", "pk", "netf"
 func New(tb testing.TB, mode Mode) *Rig {
 	tb.Helper()
 	kerneltest.PrivateRun(tb)
-	weft := binaries.Weft(tb)
+	weft := binaries.Weft(tb, "weft-cni", "weft-planner", "weft-planner-kube")
 	r := &Rig{
 		T: tb, Mode: mode, Dir: shortDir(tb), Bin: filepath.Join(weft, "weft-cni"),
 		Path: weft + ":" + binaries.Delegate(tb, Delegates()...), Conf: map[string]json.RawMessage{},

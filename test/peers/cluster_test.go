@@ -47,7 +47,7 @@ func newCluster(t *testing.T) *cluster {
 	t.Helper()
 	kerneltest.NeedIP(t)
 	kerneltest.LoopbackUp(t)
-	c := &cluster{api: kubetest.New(t), weft: binaries.Weft(t), plugins: binaries.Plugins(t), nodes: map[string]*node{}}
+	c := &cluster{api: kubetest.New(t), weft: binaries.Weft(t, "weft", "weft-agent", "weft-cni"), plugins: binaries.Plugins(t), nodes: map[string]*node{}}
 	c.kubeconfig = c.api.Kubeconfig(nil)
 	c.api.Apply(`{kind: Namespace, metadata: {name: x, namespace: ""}}` + "\n---\n" + `{kind: Namespace, metadata: {name: "y", namespace: ""}}`)
 	for _, name := range []string{here.node, there.node} {

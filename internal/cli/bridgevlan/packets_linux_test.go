@@ -117,7 +117,7 @@ type host struct{ netns, link string }
 // attach starts a pod with the real bridge plugin.
 func attach(t *testing.T, keys string, tag int) host {
 	t.Helper()
-	pod, plugins := host{kerneltest.RemovableNetns(t), "net1"}, binaries.Plugins(t)
+	pod, plugins := host{kerneltest.RemovableNetns(t), "net1"}, binaries.Plugins(t, "bridge")
 	cmd := exec.Command(filepath.Join(plugins, "bridge"))
 	cmd.Stdin = strings.NewReader(config(keys))
 	id := fmt.Sprint(time.Now().UnixNano())
