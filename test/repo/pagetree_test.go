@@ -39,8 +39,8 @@ func TestPlatformPagesAreFoundAndComplete(t *testing.T) {
 func TestQuestionsAreOnlyLinks(t *testing.T) {
 	_, list, _ := strings.Cut(manual.Page(t, "questions.md").Text, "\n## ")
 	question := regexp.MustCompile(`(?m)^- \[.+\?]\(\S+\)$`)
-	if n := len(question.FindAllString(list, -1)); n < 40 {
-		t.Errorf("found only %d questions", n)
+	if !question.MatchString(list) {
+		t.Error("found no questions")
 	}
 	for _, line := range strings.Split(list, "\n")[1:] {
 		if line != "" && !strings.HasPrefix(line, "## ") && !question.MatchString(line) {

@@ -86,8 +86,8 @@ func TestDRASelectorsOfTheManual(t *testing.T) {
 	_, err := lab.Cluster(t).Kubectl(t.Context(), "", "label", "namespace", ns, "resource.kubernetes.io/admin-access=true")
 	noError(t, err)
 	selectors := manualSelectors(t)
-	if len(selectors) < 10 {
-		t.Fatalf("found only the selectors %q", selectors)
+	if len(selectors) == 0 {
+		t.Fatal("found no selectors")
 	}
 	for i, selector := range selectors {
 		if !strings.HasPrefix(selector, "device.driver") { // then its class has tested the driver

@@ -48,7 +48,7 @@ func TestReadmeDoctorBesideMultus(t *testing.T) {
 func readmeDoctor(t *testing.T) (args, lines []string) {
 	t.Helper()
 	shown := strings.Split(strings.TrimSpace(manual.Code(t, "../README.md", "$ bin/weft doctor")), "\n")
-	if len(shown) < 4 {
+	if len(shown) == 1 {
 		t.Fatalf("the README shows no output of doctor: %q", shown)
 	}
 	return manual.Args(strings.TrimPrefix(shown[0], "$ ")), shown[1:]

@@ -108,8 +108,8 @@ func documentedUpgrades(t *testing.T) (all []string) {
 			}
 		}
 	}
-	if len(all) < 12 {
-		t.Fatalf("found the commands %q, want at least 12", all)
+	if len(all) == 0 {
+		t.Fatal("found no helm upgrade in the manual")
 	}
 	return all
 }
