@@ -180,12 +180,12 @@ func removeCachedResult(dir string, s *record.Sandbox) error {
 	return nil
 }
 
-// preempts reports whether this call may kill the lock holder p. DEL has priority over "weft-cni
+// preempts reports whether this call may kill the lock holder. DEL has priority over "weft-cni
 // apply", whose partial work is recorded and can be undone.
-func (h *handler) preempts(p journal.LockOwner) bool {
+func (h *handler) preempts(owner journal.LockOwner) bool {
 	if h.req.command != "DEL" {
 		return false
 	}
-	b, err := os.ReadFile("/proc/" + strconv.Itoa(p.PID) + "/cmdline")
+	b, err := os.ReadFile("/proc/" + strconv.Itoa(owner.PID) + "/cmdline")
 	return err == nil && strings.HasSuffix(string(b), "\x00"+applyCommand+"\x00")
 }

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/facts"
 )
@@ -30,18 +29,21 @@ func batches(all []plan.Attachment, types []string) [][]int {
 	var routed map[netip.Prefix]bool // destinations of the last batch; nil if nothing may join it
 	for i, a := range all {
 		if i == 0 || !independent(a, types) {
-			out, routed = append(out, []int{i}), nil
+			out = append(out, []int{i})
+			routed = nil
 			continue
 		}
 		own, last := destinations(a), out[len(out)-1]
-		if routed == nil || len(last) == maxBatch ||
-			slices.ContainsFunc(own, func(p netip.Prefix) bool { return routed[p] }) ||
-			slices.ContainsFunc(last, func(j int) bool { return all[j].Conf.Name == a.Conf.Name }) {
-			out, routed = append(out, nil), map[netip.Prefix]bool{}
+		closed := routed == nil || len(last) == maxBatch
+		sharesRoute := slices.ContainsFunc(own, func(dst netip.Prefix) bool { return routed[dst] })
+		sharesName := slices.ContainsFunc(last, func(j int) bool { return all[j].Conf.Name == a.Conf.Name })
+		if closed || sharesRoute || sharesName {
+			out = append(out, nil)
+			routed = map[netip.Prefix]bool{}
 		}
 		out[len(out)-1] = append(out[len(out)-1], i)
-		for _, p := range own {
-			routed[p] = true
+		for _, dst := range own {
+			routed[dst] = true
 		}
 	}
 	return out
@@ -50,10 +52,17 @@ func batches(all []plan.Attachment, types []string) [][]int {
 // independent reports whether all of an attachment's plugins are listed in types, leave the pod's other
 // interfaces alone, and take their routes from the configuration.
 func independent(a plan.Attachment, types []string) bool {
-	return !a.Default && !a.Auxiliary && !slices.ContainsFunc(a.Conf.Plugins, func(p netconf.Plugin) bool {
-		return !slices.Contains(types, p.Type) || p.Traits().Ordered || p.Settings().LinkInContainer ||
-			p.IPAM != "" && !facts.IPAM(p.IPAM).Configured && !slices.Contains(types, p.IPAM)
-	})
+	if a.Default || a.Auxiliary {
+		return false
+	}
+	for _, plugin := range a.Conf.Plugins {
+		usesOtherLinks := plugin.Traits().Ordered || plugin.Settings().LinkInContainer
+		routesKnown := plugin.IPAM == "" || facts.IPAM(plugin.IPAM).Configured || slices.Contains(types, plugin.IPAM)
+		if !slices.Contains(types, plugin.Type) || usesOtherLinks || !routesKnown {
+			return false
+		}
+	}
+	return true
 }
 
 // destinations returns every subnet that an attachment's input mentions. That is a superset of its
@@ -64,9 +73,9 @@ func destinations(a plan.Attachment) []netip.Prefix {
 	for _, value := range a.RuntimeConfig {
 		all = append(all, prefixesInJSON(value)...)
 	}
-	for _, p := range a.Conf.Plugins {
-		all = append(all, prefixesInJSON(p.Conf)...)
-		if p.Settings().IsDefaultGateway {
+	for _, plugin := range a.Conf.Plugins {
+		all = append(all, prefixesInJSON(plugin.Conf)...)
+		if plugin.Settings().IsDefaultGateway {
 			all = append(all, prefixesInText("0.0.0.0/0,::/0")...)
 		}
 	}
@@ -87,8 +96,8 @@ func prefixesInJSON(b []byte) (all []netip.Prefix) {
 // prefixesInText also understands CNI_ARGS and ranges of the form first-last/length.
 func prefixesInText(text string) (all []netip.Prefix) {
 	for word := range strings.FieldsFuncSeq(text, func(r rune) bool { return strings.ContainsRune(";=,- ", r) }) {
-		if p, err := netip.ParsePrefix(word); err == nil {
-			all = append(all, p.Masked())
+		if prefix, err := netip.ParsePrefix(word); err == nil {
+			all = append(all, prefix.Masked())
 		}
 	}
 	return all

@@ -8,10 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net/netip"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
-	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/slots"
@@ -95,7 +93,8 @@ func (t *transaction) checkAttachment(ctx context.Context, s *record.Sandbox, i 
 	}
 	var errs []error
 	call := t.call(i, a.Attachment, a.Result)
-	call.Path, call.Started = searchPath(s.Body.Sandbox.Path, t.path()), nil
+	call.Path = searchPath(s.Body.Sandbox.Path, t.path())
+	call.Started = nil
 	if err := t.runner.Check(ctx, call); err != nil {
 		errs = append(errs, fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err))
 	}
@@ -103,17 +102,9 @@ func (t *transaction) checkAttachment(ctx context.Context, s *record.Sandbox, i 
 		if superseded(s, i, kernel.FamilyOf(gw)) {
 			continue
 		}
-		if err := t.checkRoute(a.Attachment, gw); err != nil {
+		if err := t.inPod(func(ns *kernel.Netns) error { return ns.VerifyDefaultRoute(a.IfName, gw) }); err != nil {
 			errs = append(errs, routeError(&a.Attachment, "default-route "+gw.String(), err))
 		}
 	}
 	return errors.Join(errs...)
-}
-
-func (h *handler) checkRoute(a plan.Attachment, gw netip.Addr) error {
-	ns, err := h.podNetns()
-	if err != nil {
-		return err
-	}
-	return ns.VerifyDefaultRoute(a.IfName, gw)
 }

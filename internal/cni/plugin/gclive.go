@@ -4,7 +4,6 @@
 package plugin
 
 import (
-	"cmp"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -21,8 +20,10 @@ const runtimeCache = "/var/lib/cni"
 // inUse reports whether the runtime lists a sandbox or its network namespace still exists.
 func (h *handler) inUse(s *record.Sandbox) bool {
 	sb := s.Body.Sandbox
-	return slices.Contains(h.conf.ValidAttachments, netconf.ValidAttachment{ContainerID: sb.ContainerID, IfName: sb.IfName}) ||
-		!s.EarlierBoot(h.boot) && isNamespace(recordedNetns(s))
+	if slices.Contains(h.conf.ValidAttachments, netconf.ValidAttachment{ContainerID: sb.ContainerID, IfName: sb.IfName}) {
+		return true
+	}
+	return !s.EarlierBoot(h.boot) && isNamespace(recordedNetns(s))
 }
 
 // listRunning completes the runtime's list with the sandboxes that it or Multus attached without Weft
@@ -51,7 +52,16 @@ func (l liveSet) add(network, containerID, ifName string) {
 // liveByName returns the attachments in use, by CNI network name.
 func (h *handler) liveByName(podNetwork string) (map[string][]netconf.ValidAttachment, error) {
 	live := liveSet{map[string][]netconf.ValidAttachment{}, map[string]bool{}}
-	return live.byName, cmp.Or(h.liveRecords(live), h.liveMultus(live), h.liveUnknown(live, podNetwork))
+	if err := h.liveRecords(live); err != nil {
+		return nil, err
+	}
+	if err := h.liveMultus(live); err != nil {
+		return nil, err
+	}
+	if err := h.liveUnknown(live, podNetwork); err != nil {
+		return nil, err
+	}
+	return live.byName, nil
 }
 
 // liveRecords adds the recorded attachments. An unreadable record is an error, because GC could

@@ -17,11 +17,14 @@ import (
 func (t *transaction) removeLinks(s *record.Sandbox) {
 	var ids []kernel.LinkID
 	for i := range s.Attachments {
-		switch a := &s.Attachments[i]; {
-		case !a.Pending():
-		case a.Auxiliary || slices.ContainsFunc(a.Conf.Plugins, func(p netconf.Plugin) bool { return p.Settings().LinkInContainer }):
+		a := &s.Attachments[i]
+		if !a.Pending() {
+			continue
+		}
+		if a.Auxiliary || slices.ContainsFunc(a.Conf.Plugins, func(plugin netconf.Plugin) bool { return plugin.Settings().LinkInContainer }) {
 			return // these plugins may use another network's link
-		case removableEarly(a):
+		}
+		if removableEarly(a) {
 			ids = append(ids, kernel.LinkID(*a.Link))
 		}
 	}
@@ -44,6 +47,8 @@ func removableEarly(a *record.Attachment) bool {
 	if a.Default || a.Link == nil || len(a.Conf.Plugins) != 1 {
 		return false
 	}
-	p := a.Conf.Plugins[0]
-	return p.Traits().OnlyLink && a.Link.Kind == p.Traits().Creates && (p.IPAM == "" || facts.IPAM(p.IPAM).Configured)
+	plugin := a.Conf.Plugins[0]
+	onlyDeletesLink := plugin.Traits().OnlyLink && a.Link.Kind == plugin.Traits().Creates
+	ipamNeedsLink := plugin.IPAM != "" && !facts.IPAM(plugin.IPAM).Configured
+	return onlyDeletesLink && !ipamNeedsLink
 }

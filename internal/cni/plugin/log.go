@@ -57,12 +57,13 @@ func openLog(path string) (*os.File, error) {
 		return nil, err
 	}
 	info, err := file.Stat()
-	if err == nil && info.Mode()&fs.ModeNamedPipe != 0 {
-		err = fmt.Errorf("%s is a FIFO", path)
-	}
 	if err != nil {
 		_ = file.Close()
 		return nil, err
+	}
+	if info.Mode()&fs.ModeNamedPipe != 0 {
+		_ = file.Close()
+		return nil, fmt.Errorf("%s is a FIFO", path)
 	}
 	return file, nil
 }

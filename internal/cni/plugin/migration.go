@@ -27,10 +27,11 @@ func (t *transaction) addSilently(ctx context.Context, a *plan.Attachment, call 
 	if err := t.replaceIPAM(ctx, &call); err != nil {
 		return nil, err
 	}
-	if !slices.ContainsFunc(call.Network.Plugins, func(p netconf.Plugin) bool { return p.IPAM == ipam.Type || p.IPAM == ownType }) {
+	if !slices.ContainsFunc(call.Network.Plugins, func(plugin netconf.Plugin) bool { return plugin.IPAM == ipam.Type || plugin.IPAM == ownType }) {
 		return t.runner.Add(ctx, call)
 	}
-	admit, resume := call.Admit, func() error {
+	admit := call.Admit
+	resume := func() error {
 		ns, err := t.podNetns()
 		if err != nil {
 			return nil //nolint:nilerr // without a namespace there is no link
@@ -45,20 +46,30 @@ func (t *transaction) addSilently(ctx context.Context, a *plan.Attachment, call 
 
 // replaceIPAM runs the IPAM plugin of a plugin that is known to announce, and puts weft-cni in its place.
 func (t *transaction) replaceIPAM(ctx context.Context, call *delegate.Call) error {
-	if p := call.Network.Plugins[0]; !p.Traits().Announces || p.IPAM == ipam.Type || !facts.IPAM(p.IPAM).Configured {
+	if plugin := call.Network.Plugins[0]; !plugin.Traits().Announces || plugin.IPAM == ipam.Type || !facts.IPAM(plugin.IPAM).Configured {
 		return nil
 	}
 	if _, err := delegate.Find(ownType, call.Path); err != nil {
 		return nil //nolint:nilerr // weft-cni is installed only under the name of Multus
 	}
 	r, err := t.runner.AddIPAM(ctx, *call, 0)
-	if err == nil {
-		call.Network, err = withAlias(call.Network, 0, aliasConf{Type: ownType, Result: aliasResultOf(r), Discard: true})
+	if err != nil {
+		return err
 	}
+	call.Network, err = withAlias(call.Network, 0, aliasConf{Type: ownType, Result: aliasResultOf(r), Discard: true})
 	return err
 }
 
-// inNetns calls f with the namespace at path, for callers that cannot use handler.podNetns.
+// inPod calls f with the current sandbox's namespace.
+func (h *handler) inPod(f func(*kernel.Netns) error) error {
+	ns, err := h.podNetns()
+	if err != nil {
+		return err
+	}
+	return f(ns)
+}
+
+// inNetns calls f with the namespace at path, for callers that cannot use handler.inPod.
 func inNetns(path string, f func(*kernel.Netns) error) error {
 	ns, err := kernel.OpenNetns(path)
 	if err != nil {
@@ -71,10 +82,7 @@ func inNetns(path string, f func(*kernel.Netns) error) error {
 // silence keeps a migration's target pod from answering for the VM, which would reset the VM's
 // connections. It precedes the plugins, and goes away with the namespace, so it is not journaled.
 func (t *transaction) silence(ctx context.Context, a *plan.Attachment) {
-	ns, err := t.podNetns()
-	if err == nil {
-		err = ns.SetSilent(a.IfName, true)
-	}
+	err := t.inPod(func(ns *kernel.Netns) error { return ns.SetSilent(a.IfName, true) })
 	if err == nil {
 		return
 	}
@@ -94,11 +102,7 @@ func (t *transaction) yieldToTarget(a *plan.Attachment) {
 	if !a.Default || a.IPAM == nil || !a.IPAM.VM {
 		return
 	}
-	ns, err := t.podNetns()
-	if err == nil {
-		err = ns.Yield(a.IfName)
-	}
-	if err != nil {
+	if err := t.inPod(func(ns *kernel.Netns) error { return ns.Yield(a.IfName) }); err != nil {
 		t.log.warn(fmt.Sprintf("network %s, interface %s: this pod may interrupt the VM's connections after a migration: %v; "+
 			"the node needs Linux 5.16 with CONFIG_NF_TABLES_NETDEV and CONFIG_NETFILTER_EGRESS", a.Network, a.IfName, err))
 	}

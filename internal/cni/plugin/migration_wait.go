@@ -62,10 +62,10 @@ func (h *handler) startWaiter(task waiter.Task) error {
 	}
 	defer file.Close()
 	input, err := json.Marshal(unsilenceInput{Request: h.migrationRequest(), File: file.Name()})
-	if err == nil {
-		err = detach(input, unsilenceCommand, h.req.sandbox.Netns, task.IfNames, file)
-	}
 	if err != nil {
+		return errors.Join(err, os.Remove(file.Name()))
+	}
+	if err := detach(input, unsilenceCommand, h.req.sandbox.Netns, task.IfNames, file); err != nil {
 		return errors.Join(err, os.Remove(file.Name()))
 	}
 	return nil
@@ -82,7 +82,8 @@ func (h *handler) restartWaiter(s *record.Sandbox, o apply.Request) (apply.Respo
 		a := &s.Attachments[i]
 		link, exists := links[a.IfName]
 		// KubeVirt's bridge binding gives the name to a placeholder.
-		if exists && a.Silent() && !a.Undone && (a.Link == nil || kernel.LinkID(*a.Link) == link) {
+		replaced := a.Link != nil && kernel.LinkID(*a.Link) != link
+		if exists && !replaced && a.Silent() && !a.Undone {
 			ifNames = append(ifNames, a.IfName)
 		}
 	}

@@ -64,6 +64,7 @@ func uniqueNetns(path string, want *syscall.Stat_t) uint64 {
 
 // matches reports whether n is the recorded namespace. Without kernel IDs it relies on the inode.
 func (n netns) matches(b *record.Body) bool {
-	return n.id != "" && n.id == b.NetnsID &&
-		(n.unique == 0 || b.NetnsUnique == 0 || n.unique == b.NetnsUnique)
+	sameInode := n.id != "" && n.id == b.NetnsID
+	inodeReused := n.unique != 0 && b.NetnsUnique != 0 && n.unique != b.NetnsUnique
+	return sameInode && !inodeReused
 }

@@ -165,7 +165,9 @@ func (t *transaction) undoCall(i int, s *record.Sandbox, a *record.Attachment) d
 // recordedNetns returns the path of the sandbox's namespace, or "" if it is gone or the path was reused.
 func recordedNetns(s *record.Sandbox) string {
 	path := s.Body.Sandbox.Netns
-	if ns := netnsAt(path); ns.id == "" || (s.Body.NetnsID != "" && !ns.matches(&s.Body)) {
+	ns := netnsAt(path)
+	reused := s.Body.NetnsID != "" && !ns.matches(&s.Body)
+	if ns.id == "" || reused {
 		return ""
 	}
 	return path

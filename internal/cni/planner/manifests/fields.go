@@ -76,6 +76,7 @@ func (r *fieldReader) addFields(out map[string]*yaml.Node, n *yaml.Node, field s
 		case key.Kind != yaml.ScalarNode:
 			r.fail(field, "has a key that is not a string")
 		case key.Tag == yamltext.MergeTag:
+			continue
 		case own[key.Value]:
 			r.failAt(key, field, "has the key %s twice", cnierr.Quote(key.Value))
 		default:
@@ -110,5 +111,8 @@ func (r *fieldReader) text(fields map[string]*yaml.Node, prefix, key string) str
 }
 
 func isNull(n *yaml.Node) bool {
-	return n == nil || n.Kind == 0 || n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null"
+	if n == nil || n.Kind == 0 {
+		return true
+	}
+	return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null"
 }

@@ -54,12 +54,12 @@ func pluginConf(n netconf.Network, i int, k injected) ([]byte, error) {
 	return o.Bytes(), nil
 }
 
-// capabilityArgs returns the arguments for the capabilities that p declares, or nil if there are none.
+// capabilityArgs returns the arguments for the capabilities that a plugin declares, or nil if there are none.
 // Keys are sorted and values keep their bytes.
-func capabilityArgs(p netconf.Plugin, args map[string]json.RawMessage) json.RawMessage {
+func capabilityArgs(plugin netconf.Plugin, args map[string]json.RawMessage) json.RawMessage {
 	var b []byte
 	for _, name := range slices.Sorted(maps.Keys(args)) {
-		if !p.Capabilities[name] {
+		if !plugin.Capabilities[name] {
 			continue
 		}
 		b = append(b, ',')
@@ -84,15 +84,18 @@ func convert(result []byte, version string) (json.RawMessage, error) {
 func atLeast(version string, major, minor int) bool {
 	first, rest, _ := strings.Cut(version, ".")
 	second, _, _ := strings.Cut(rest, ".")
-	a, err := strconv.Atoi(first)
+	gotMajor, err := strconv.Atoi(first)
 	if err != nil {
 		return false
 	}
-	b, err := strconv.Atoi(second)
+	gotMinor, err := strconv.Atoi(second)
 	if err != nil {
 		return false
 	}
-	return a > major || a == major && b >= minor
+	if gotMajor != major {
+		return gotMajor > major
+	}
+	return gotMinor >= minor
 }
 
 // Find returns the path of a plugin's executable, following symbolic links. path is a list of
@@ -108,8 +111,10 @@ func Find(pluginType, path string) (string, error) {
 		}
 		file := filepath.Join(dir, pluginType)
 		info, err := os.Stat(file)
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrInvalid) {
+			continue
+		}
 		switch {
-		case errors.Is(err, fs.ErrNotExist), errors.Is(err, fs.ErrInvalid):
 		case err != nil:
 			unusable = err.Error()
 		case !info.Mode().IsRegular() || info.Mode()&0o111 == 0:

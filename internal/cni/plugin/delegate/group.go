@@ -34,9 +34,9 @@ func groupOf(pid int) Group {
 func lockOwners(lock *os.File) (map[int]uint64, error) {
 	all, err := journal.LockOwners(lock)
 	found := map[int]uint64{}
-	for _, p := range all {
-		if p.PID != os.Getpid() {
-			found[p.PID] = p.Start
+	for _, owner := range all {
+		if owner.PID != os.Getpid() {
+			found[owner.PID] = owner.Start
 		}
 	}
 	return found, err
@@ -123,8 +123,11 @@ func (k *groupKiller) members(holders map[int]uint64) (map[int]uint64, error) {
 			continue
 		}
 		found[pid] = s
-		// A member seen in an earlier pass also proves that this is the same group.
-		if _, holder := holders[pid]; holder || k.known[pid] == s.Start || pid == s.Group && s.Start == leaderStart {
+		// Each of these proves that this is the same group.
+		_, holdsLock := holders[pid]
+		seenBefore := k.known[pid] == s.Start
+		isLeader := pid == s.Group && s.Start == leaderStart
+		if holdsLock || seenBefore || isLeader {
 			confirmed[s.Group] = true
 		}
 	}

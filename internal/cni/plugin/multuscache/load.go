@@ -108,9 +108,9 @@ func List(cniDir string) ([]string, error) {
 		return nil, fmt.Errorf("list cache files: %w", err)
 	}
 	var ids []string
-	for _, e := range entries {
-		if e.Type().IsRegular() && checkID(e.Name()) == nil {
-			ids = append(ids, e.Name())
+	for _, file := range entries {
+		if file.Type().IsRegular() && checkID(file.Name()) == nil {
+			ids = append(ids, file.Name())
 		}
 	}
 	return ids, nil

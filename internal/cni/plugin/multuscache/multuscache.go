@@ -63,9 +63,9 @@ type element struct {
 }
 
 // pluginConfs returns the plugin configurations in CNINetworkConfigList.
-func (e *element) pluginConfs() [][]byte {
+func (elem *element) pluginConfs() [][]byte {
 	var confs [][]byte
-	for _, p := range e.List.Plugins {
+	for _, p := range elem.List.Plugins {
 		confs = append(confs, p.Bytes)
 	}
 	return confs
@@ -80,23 +80,16 @@ func Parse(data []byte) ([]Entry, error) {
 	var entries []Entry
 	var errs []error
 	for i, raw := range raws {
-		var e element
-		err := json.Unmarshal(raw, &e)
-		if err == nil && len(e.Bytes) == 0 {
-			err = errors.New("configuration is missing")
-		}
-		if err == nil && e.IfName != "" {
-			err = selection.InterfaceName(e.IfName)
-		}
-		if err != nil {
+		var elem element
+		if err := elem.decode(raw); err != nil {
 			errs = append(errs, fmt.Errorf("read cache file: element %d: %w", i, err))
 			continue
 		}
-		e.Gateways = slices.DeleteFunc(e.Gateways, func(a netip.Addr) bool { return !a.IsValid() }) // "" decodes to the zero Addr
+		elem.Gateways = slices.DeleteFunc(elem.Gateways, func(a netip.Addr) bool { return !a.IsValid() }) // "" decodes to the zero Addr
 		entries = append(entries, Entry{
-			Index: i, Name: e.Name, IfName: e.IfName, MAC: e.MAC, GUID: e.GUID, IPs: e.IPs,
-			Gateways: e.Gateways, DeviceID: e.DeviceID, ResourceName: e.ResourceName, Conf: e.Bytes,
-			Plugins: e.pluginConfs(), IsList: len(e.ConfList.Plugins) > 0,
+			Index: i, Name: elem.Name, IfName: elem.IfName, MAC: elem.MAC, GUID: elem.GUID, IPs: elem.IPs,
+			Gateways: elem.Gateways, DeviceID: elem.DeviceID, ResourceName: elem.ResourceName, Conf: elem.Bytes,
+			Plugins: elem.pluginConfs(), IsList: len(elem.ConfList.Plugins) > 0,
 		})
 	}
 	return entries, errors.Join(errs...)
@@ -153,4 +146,17 @@ func (e *Entry) runtimeConfig() map[string]json.RawMessage {
 		return nil
 	}
 	return args
+}
+
+func (elem *element) decode(raw []byte) error {
+	if err := json.Unmarshal(raw, elem); err != nil {
+		return err
+	}
+	if len(elem.Bytes) == 0 {
+		return errors.New("configuration is missing")
+	}
+	if elem.IfName == "" {
+		return nil
+	}
+	return selection.InterfaceName(elem.IfName)
 }
