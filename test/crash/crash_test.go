@@ -162,7 +162,7 @@ func TestCrash(t *testing.T) {
 // newTools builds the tools, and skips where they cannot be traced.
 func newTools(t *testing.T) tools {
 	t.Helper()
-	weft := binaries.Weft(t)
+	weft := binaries.Weft(t, "weft-cni", "weft-planner")
 	tl := tools{
 		weft: filepath.Join(weft, "weft-cni"),
 		path: weft + ":" + binaries.Delegate(t, "pa", "pb", "pc"),

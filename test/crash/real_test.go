@@ -47,7 +47,7 @@ func newReal(t *testing.T) (tools, *kernel.Netns) {
 			t.Skipf("kernel: links of kind %s are not supported", kind)
 		}
 	}
-	weft := binaries.Weft(t)
+	weft := binaries.Weft(t, "weft-cni", "weft-planner")
 	tl := tools{weft: filepath.Join(weft, "weft-cni"), path: weft + ":" + binaries.Plugins(t)}
 	needPtrace(t, tl)
 	return tl, h

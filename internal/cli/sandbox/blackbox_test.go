@@ -45,7 +45,7 @@ func command(t *testing.T, user bool, args ...string) *exec.Cmd {
 // be unreadable.
 func bins(t *testing.T, user bool) []string {
 	t.Helper()
-	weft, plugins := binaries.Weft(t), binaries.Plugins(t)
+	weft, plugins := binaries.Weft(t, "weft", "weft-cni", "weft-planner"), binaries.Plugins(t)
 	if !user || os.Geteuid() != 0 {
 		return []string{weft, plugins}
 	}
@@ -364,7 +364,7 @@ func TestUsage(t *testing.T) {
 	for args, want := range map[string]string{
 		"--version": "weft ", "sandbox run --help": "weft sandbox run -f examples/demo --keep", "sandbox down --help": "weft sandbox down",
 	} {
-		if stdout, _, code := run(t, exec.Command(filepath.Join(binaries.Weft(t), "weft"), strings.Fields(args)...)); code != 0 || !strings.Contains(stdout, want) {
+		if stdout, _, code := run(t, exec.Command(filepath.Join(binaries.Weft(t, "weft", "weft-cni", "weft-planner"), "weft"), strings.Fields(args)...)); code != 0 || !strings.Contains(stdout, want) {
 			t.Errorf("%s: exit code %d, stdout %q", args, code, stdout)
 		}
 	}

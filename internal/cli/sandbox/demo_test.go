@@ -24,7 +24,7 @@ func demo(t *testing.T, manifests string, env ...string) *exec.Cmd {
 	cmd := exec.CommandContext(t.Context(), "sh", "examples/demo.sh", "bin/weft", manifests)
 	cmd.Dir = t.TempDir()
 	must(t, os.Symlink(examples, filepath.Join(cmd.Dir, "examples")))
-	must(t, os.Symlink(binaries.Weft(t), filepath.Join(cmd.Dir, "bin")))
+	must(t, os.Symlink(binaries.Weft(t, "weft", "weft-cni", "weft-planner"), filepath.Join(cmd.Dir, "bin")))
 	cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "CNI_PATH=" + binaries.Plugins(t)}, env...)
 	return cmd
 }

@@ -51,7 +51,7 @@ type cniError struct {
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	weft := binaries.Weft(t)
+	weft := binaries.Weft(t, "weft-cni", "weft-planner", "weft-planner-kube")
 	dir := t.TempDir()
 	r := &fixture{
 		t: t, bin: filepath.Join(weft, "weft-cni"), dir: dir,

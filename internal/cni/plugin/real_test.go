@@ -39,7 +39,7 @@ func newReal(t *testing.T) *realFixture {
 			t.Error(err)
 		}
 	})
-	r.path = binaries.Weft(t) + ":" + binaries.Plugins(t)
+	r.path = binaries.Weft(t, "weft-cni", "weft-planner", "weft-planner-kube") + ":" + binaries.Plugins(t)
 	r.netns = r.ns.Path()
 	r.conf["delegates"] = []any{r.bridge("defnet", "br0", "10.1.0.0/24", "fd01::/64")}
 	return r

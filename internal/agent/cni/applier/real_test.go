@@ -52,7 +52,7 @@ type realNode struct {
 
 func newRealNode(t *testing.T) *realNode {
 	t.Helper()
-	n := &realNode{t: t, dir: t.TempDir(), bin: filepath.Join(binaries.Weft(t), "weft-cni")}
+	n := &realNode{t: t, dir: t.TempDir(), bin: filepath.Join(binaries.Weft(t, "weft-cni"), "weft-cni")}
 	plugin := map[string]any{
 		// One slot for ADD and one reserved for DEL.
 		"type": "weft-cni", "stateDir": n.at("state"), "cniDir": n.at("multus"), "binDir": n.at("bin"), "confDir": n.at("conf.d"),

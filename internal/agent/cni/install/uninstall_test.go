@@ -43,7 +43,7 @@ func installed(t *testing.T) *host {
 	o := newHost(t)
 	h := &host{T: t, Options: o, dir: filepath.Dir(o.BinDir)}
 	h.log, h.netns = filepath.Join(h.dir, "calls"), filepath.Join(h.dir, "netns")
-	h.Source = filepath.Join(binaries.Weft(t), "weft-cni")
+	h.Source = filepath.Join(binaries.Weft(t, "weft-cni", "weft-planner"), "weft-cni")
 	must(t, os.WriteFile(h.netns, nil, 0o600))
 	must(t, os.Remove(o.BinDir))
 	must(t, os.Rename(binaries.Delegate(t, "pa"), o.BinDir))

@@ -54,7 +54,7 @@ const networksKey = "k8s.v1.cni.cncf.io/networks"
 
 func newNode(t *testing.T) *node {
 	t.Helper()
-	weft := binaries.Weft(t)
+	weft := binaries.Weft(t, "weft-cni")
 	dir := t.TempDir()
 	n := &node{t: t, dir: dir, cluster: newCluster(), bin: filepath.Join(weft, "weft-cni"), path: binaries.Delegate(t, "pa", "pb")}
 	n.conf = map[string]any{
