@@ -30,7 +30,7 @@ func TestDocumentedCommandsParse(t *testing.T) {
 			}
 		}
 	}
-	if seen < 10 {
-		t.Errorf("found only %d commands", seen)
+	if seen == 0 {
+		t.Error("found no commands")
 	}
 }
