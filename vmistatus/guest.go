@@ -143,7 +143,7 @@ func inheritAliasMACs(records []record) {
 }
 
 func sameGroup(a, b *record) bool {
-	return a.mac == b.mac && (a.mac != "" || a.base == b.base && a.base != "")
+	return a.mac == b.mac && (a.mac != "" || (a.base == b.base && a.base != ""))
 }
 
 // compareRecords orders by MAC, rank and name. The order is total, so the order of the guest's reply

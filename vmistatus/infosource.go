@@ -60,7 +60,7 @@ func infoSource(domain, guest, multus bool) string {
 func LookupDefault(networks []v1.Network) *v1.Network {
 	for i := range networks {
 		n := &networks[i]
-		if n.Pod != nil || n.Multus != nil && n.Multus.Default {
+		if n.Pod != nil || (n.Multus != nil && n.Multus.Default) {
 			return n
 		}
 	}

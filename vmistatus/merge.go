@@ -221,7 +221,7 @@ func (m *merger) dropDuplicates(entries []entry) []entry {
 // restorePrimary keeps the primary network listed while the domain lacks it, because the pod still has
 // its addresses.
 func (m *merger) restorePrimary(entries []entry) []entry {
-	if m.primary < 0 || len(entries) > 0 && m.isPrimary(&entries[0]) {
+	if m.primary < 0 || (len(entries) > 0 && m.isPrimary(&entries[0])) {
 		return entries
 	}
 	e := m.newEntry(RestoredEntry, m.Interfaces[m.primary].Name)

@@ -105,7 +105,7 @@ func replacement(key string) string {
 func parseChoice(values ...string) func([]byte) (string, error) {
 	return func(raw []byte) (string, error) {
 		s, err := decode[string](raw, "a string")
-		if s = strings.ToLower(s); err != nil || s != "" && !slices.Contains(values, s) {
+		if s = strings.ToLower(s); err != nil || (s != "" && !slices.Contains(values, s)) {
 			return "", fmt.Errorf("%s must be one of %q", abbreviate(string(raw)), values)
 		}
 		return s, nil
@@ -179,7 +179,7 @@ func oneOf(values ...string) func(string) string {
 
 func checkMAC(s string) string {
 	mac, err := net.ParseMAC(s)
-	if s == "" || err == nil && len(mac) == 6 && mac[0]&1 == 0 && [6]byte(mac) != [6]byte{} {
+	if s == "" || (err == nil && len(mac) == 6 && mac[0]&1 == 0 && [6]byte(mac) != [6]byte{}) {
 		return ""
 	}
 	return "must be a unicast Ethernet address, such as 02:00:00:00:00:01"
@@ -200,7 +200,7 @@ func checkNetworkName(s string) string {
 func addressLike(example string) func(string) string {
 	return func(s string) string {
 		p, err := netip.ParsePrefix(s)
-		if s == "" || err == nil && unicastLike(p.Addr(), netip.MustParsePrefix(example).Addr()) {
+		if s == "" || (err == nil && unicastLike(p.Addr(), netip.MustParsePrefix(example).Addr())) {
 			return ""
 		}
 		return "must be a unicast address with a prefix length, such as " + example
@@ -331,7 +331,7 @@ func (c DeviceConfig) checkGateways(address string) error {
 		if err != nil || via.BitLen() != subnet.Addr().BitLen() {
 			continue
 		}
-		if via == subnet.Addr() || !subnet.Contains(via) && !subnet.IsSingleIP() && !via.IsLinkLocalUnicast() {
+		if via == subnet.Addr() || (!subnet.Contains(via) && !subnet.IsSingleIP() && !via.IsLinkLocalUnicast()) {
 			return &ParameterError{Key: "routes", Text: fmt.Sprintf("gateway %s must be another address in the subnet of %s", via, subnet)}
 		}
 	}

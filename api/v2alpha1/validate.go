@@ -252,7 +252,7 @@ func checkLinkName(name string) string {
 	}
 	for _, c := range []byte(name) {
 		// The kernel checks bytes and treats 0xa0 as white space.
-		if c == '/' || c == ':' || c == 0 || c == ' ' || c == 0xa0 || c >= '\t' && c <= '\r' {
+		if c == '/' || c == ':' || c == 0 || c == ' ' || c == 0xa0 || (c >= '\t' && c <= '\r') {
 			return "must not contain a slash, colon or white space"
 		}
 	}

@@ -60,7 +60,7 @@ func (g *group) run(ctx context.Context, c component) {
 	if err == nil && ctx.Err() == nil {
 		err = errExited
 	}
-	if err == nil || errors.Is(err, context.Canceled) && ctx.Err() != nil {
+	if err == nil || (errors.Is(err, context.Canceled) && ctx.Err() != nil) {
 		g.log.Debug("component stopped", "part", c.String())
 		return
 	}

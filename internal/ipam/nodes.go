@@ -176,7 +176,7 @@ func noMatch(set []member, labels map[string]string) *Problem {
 // in a subnet that only they have.
 func (c *Config) checkNode(a netip.Addr) error {
 	for _, m := range c.elsewhere {
-		local := func(r Range) bool { return r.Contains(a) || !m.Contains(a) && r.InSubnet(a) }
+		local := func(r Range) bool { return r.Contains(a) || (!m.Contains(a) && r.InSubnet(a)) }
 		if m.Subnet.Contains(a) && !slices.ContainsFunc(c.Ranges, local) {
 			return fmt.Errorf("%s belongs to the nodes with %s; give the pod that nodeSelector, or request another address", a, quote(m.nodes.String()))
 		}

@@ -74,7 +74,7 @@ func NewSet(intervals ...Interval) Set {
 		n := len(s) - 1
 		switch {
 		case !v.First.IsValid() || v.First.BitLen() != v.Last.BitLen() || v.Last.Less(v.First):
-		case n < 0 || s[n].Last.Less(v.First) && s[n].Last.Next() != v.First:
+		case n < 0 || (s[n].Last.Less(v.First) && s[n].Last.Next() != v.First):
 			s = append(s, v)
 		case s[n].Last.Less(v.Last):
 			s[n].Last = v.Last

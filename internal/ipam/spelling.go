@@ -41,7 +41,7 @@ func memberNames(object []byte) (names []string) {
 
 func listed(names, key string) bool {
 	return slices.ContainsFunc(strings.Fields(names), func(name string) bool {
-		return strings.EqualFold(name, key) || strings.HasSuffix(name, "_") && strings.HasPrefix(key, name)
+		return strings.EqualFold(name, key) || (strings.HasSuffix(name, "_") && strings.HasPrefix(key, name))
 	})
 }
 
@@ -80,7 +80,7 @@ func intended(key string) string {
 		"range_end rangeend rangestop rangelast end endip", "exclude exclude excludeips exclusions", "gateway gateway gw",
 	} {
 		all := strings.Fields(spellings)
-		if slices.Contains(all[1:], plain) || len(all[1]) > len("range") && similar(plain, all[1]) {
+		if slices.Contains(all[1:], plain) || (len(all[1]) > len("range") && similar(plain, all[1])) {
 			return all[0]
 		}
 	}

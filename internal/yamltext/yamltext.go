@@ -109,5 +109,5 @@ func ambiguous(s string) bool {
 	case "y", "yes", "on", "n", "no", "off", "=", "<<":
 		return true
 	}
-	return strings.Contains(s, ":") && strings.Trim(s, "0123456789:_.+-") == "" || strings.ContainsAny(s, "\u0085\u2028\u2029\ufeff")
+	return (strings.Contains(s, ":") && strings.Trim(s, "0123456789:_.+-") == "") || strings.ContainsAny(s, "\u0085\u2028\u2029\ufeff")
 }

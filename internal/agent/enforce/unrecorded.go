@@ -42,7 +42,7 @@ type unrecorded struct {
 
 // outdated reports whether the search must be repeated. u may be nil.
 func (u *unrecorded) outdated(pod *informers.Pod, round int64) bool {
-	return u == nil || u.ip != pod.IP || u.status != pod.Annotations[plan.StatusAnnotation] || u.notFound != nil && u.round != round
+	return u == nil || u.ip != pod.IP || u.status != pod.Annotations[plan.StatusAnnotation] || (u.notFound != nil && u.round != round)
 }
 
 func (e *Enforcer) noteRecord(podUID string) {
@@ -148,7 +148,7 @@ func (e *Enforcer) withStatus(all []record.Attachment, pod *informers.Pod) []rec
 	entries, _ := netstatus.Parse(pod.Annotations) // a malformed one lists nothing
 	for _, entry := range entries {
 		known := func(a record.Attachment) bool {
-			return a.IfName == entry.Interface || a.Network == entry.Name && (entry.Interface == "" || slices.Contains(resultNames(&a), entry.Interface))
+			return a.IfName == entry.Interface || (a.Network == entry.Name && (entry.Interface == "" || slices.Contains(resultNames(&a), entry.Interface)))
 		}
 		if !facts.IsNAD(entry.Name) || len(entry.Interface) > maxLinkName || slices.ContainsFunc(all, known) {
 			continue

@@ -95,7 +95,7 @@ func (d *ClusterDoctor) checkPool(p get.Pool) {
 func (d *ClusterDoctor) checkRandomPicks(pools []get.Pool) {
 	byDefault := false
 	for _, a := range d.agents {
-		byDefault = byDefault || a.Allocates(ipam.Type) && ipam.Order(a.Report.IPAMOrder) != ipam.OrderLowest
+		byDefault = byDefault || (a.Allocates(ipam.Type) && ipam.Order(a.Report.IPAMOrder) != ipam.OrderLowest)
 	}
 	var networks []string
 	for _, p := range pools {

@@ -268,7 +268,7 @@ func allocated(r devices.Result, status []preparedDevice) (AllocatedDevice, bool
 			continue
 		}
 		for _, c := range s.Conditions {
-			d.Ready = d.Ready || c.Type == "Ready" && c.Status == "True"
+			d.Ready = d.Ready || (c.Type == "Ready" && c.Status == "True")
 		}
 		if s.NetworkData != nil {
 			d.Interface, ours = s.NetworkData.InterfaceName, ours || ok

@@ -81,7 +81,7 @@ func Pools(nads []rest.Object, agents map[string]*cluster.Agent) *PoolList {
 	}
 	l := &PoolList{Pools: []Pool{}, Unseen: []string{}}
 	for _, nad := range nads {
-		if n := ParseNetwork(nad); slices.Contains(n.IPAM, ipam.Type) || takenOver && slices.Contains(n.IPAM, ipam.TypeWhereabouts) {
+		if n := ParseNetwork(nad); slices.Contains(n.IPAM, ipam.Type) || (takenOver && slices.Contains(n.IPAM, ipam.TypeWhereabouts)) {
 			l.add(n)
 		}
 	}

@@ -54,7 +54,7 @@ func (w *World) explainClaims(pods []*plan.Pod, unused bool) (all []ClaimPlan) {
 	cluster, claims, _ := w.driverCluster()
 	for i, o := range w.driverObjects {
 		ref := claimRef{o.kind, o.namespace, o.name}
-		if _, used := positions[ref]; claims[i] == nil || o.kind == dravalidate.KindClass || !used && !unused {
+		if _, used := positions[ref]; claims[i] == nil || o.kind == dravalidate.KindClass || (!used && !unused) {
 			continue
 		}
 		p := planOf(ref)

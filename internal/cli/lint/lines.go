@@ -177,7 +177,7 @@ func (s *scalarScanner) take(c byte) bool {
 		return true
 	}
 	s.skipBlanks()
-	if s.quote != 0 && s.at+1 < len(s.src) && (s.quote == '"' && s.src[s.at] == '\\' || s.quote == '\'' && s.src[s.at] == '\'') {
+	if s.quote != 0 && s.at+1 < len(s.src) && ((s.quote == '"' && s.src[s.at] == '\\') || (s.quote == '\'' && s.src[s.at] == '\'')) {
 		s.at++
 	}
 	if s.at >= len(s.src) || s.src[s.at] != c {

@@ -123,7 +123,7 @@ func checkUnreserved(networks []*validate.Addressing) (found []rule.Finding) {
 	owners := map[netip.Addr][]string{}
 	for _, a := range networks {
 		for _, addr := range slices.Concat(a.Routers, a.Static) {
-			if others := owners[addr]; len(others) == 0 || len(others) == 1 && others[0] != a.Object {
+			if others := owners[addr]; len(others) == 0 || (len(others) == 1 && others[0] != a.Object) {
 				owners[addr] = append(others, a.Object) // of two owners, one is another network
 			}
 		}

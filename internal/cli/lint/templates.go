@@ -53,7 +53,7 @@ func isTemplate(doc []byte) bool {
 
 // excusesMalformed accepts variables only in a document without networks, because Flux replaces them after parsing.
 func excusesMalformed(doc []byte) bool {
-	return action.Match(doc) || variable.Match(doc) && !bytes.Contains(doc, []byte("cni.cncf.io"))
+	return action.Match(doc) || (variable.Match(doc) && !bytes.Contains(doc, []byte("cni.cncf.io")))
 }
 
 func hasPlaceholder(values ...string) bool {

@@ -56,7 +56,7 @@ func relevantLog(stderr string, failed bool) string {
 	var kept strings.Builder
 	for line := range strings.Lines(stderr) {
 		own := logPrefix.MatchString(line) || strings.HasPrefix(line, "weft-")
-		if strings.HasPrefix(line, cnierr.FailedPluginLog) || own && !failed {
+		if strings.HasPrefix(line, cnierr.FailedPluginLog) || (own && !failed) {
 			kept.WriteString(logPrefix.ReplaceAllString(line, ""))
 		}
 	}

@@ -157,5 +157,5 @@ func (l link) hasPrimaryIPv6() bool {
 // isGroup reports whether an address is for IPv4 multicast or broadcast, which follow the routes unless the
 // program selects an interface.
 func isGroup(ip netip.Addr) bool {
-	return ip.Is4() && ip.IsMulticast() || ip == netip.AddrFrom4([4]byte{255, 255, 255, 255})
+	return (ip.Is4() && ip.IsMulticast()) || ip == netip.AddrFrom4([4]byte{255, 255, 255, 255})
 }

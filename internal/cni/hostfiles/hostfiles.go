@@ -83,7 +83,7 @@ func (r *reader) inDir(dir, name string) {
 		network, err := netconf.ParseFile(data, nil, "file "+path)
 		switch {
 		case name != "" && runsWeft(data): // it has the name of the primary network
-		case name != "" && (network.Name == name || err != nil && named(data, name)):
+		case name != "" && (network.Name == name || (err != nil && named(data, name))):
 			// Return it even if invalid, so that plan reports the error.
 			if r.use(root, path, data, network, err) {
 				return

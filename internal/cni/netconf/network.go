@@ -43,7 +43,7 @@ func ParseFile(b []byte, chained [][]byte, object string) (Network, error) {
 	p := parser{object: object, preferList: true}
 	n := p.network(b)
 	err := errors.Join(p.errs...)
-	if !p.list || n.LoadOnlyInlinedPlugins || len(chained) == 0 || err != nil && !errors.Is(err, ErrNoPlugins) {
+	if !p.list || n.LoadOnlyInlinedPlugins || len(chained) == 0 || (err != nil && !errors.Is(err, ErrNoPlugins)) {
 		return n, err
 	}
 	more, err := ParseChained(chained, object)
@@ -241,7 +241,7 @@ func (p *parser) version(o *Object, single bool) string {
 		p.errorf("cniVersion", "%s is not one of %s", cnierr.Quote(v), strings.Join(Versions(), ", "))
 	}
 	raw, ok := o.Get("cniVersions")
-	if !ok || IsNull(raw) || single && v != "" {
+	if !ok || IsNull(raw) || (single && v != "") {
 		return v
 	}
 	offered, err := Decode[[]string](raw, "an array of strings")

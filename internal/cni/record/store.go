@@ -24,7 +24,7 @@ func All(store *journal.Store, boot string) (all []*Sandbox, _ error) {
 	errs := []error{listErr}
 	for _, key := range keys {
 		st, err := store.Read(key)
-		if errors.Is(err, fs.ErrNotExist) || err == nil && len(st.Intents) == 0 {
+		if errors.Is(err, fs.ErrNotExist) || (err == nil && len(st.Intents) == 0) {
 			continue
 		}
 		var s *Sandbox

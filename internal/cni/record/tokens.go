@@ -127,5 +127,5 @@ func (s *Sandbox) Leased(boot string) []*Attachment {
 // ended reports whether the attachment has no interface and will never get one. Once cleanup has
 // begun, no further attachment is attempted.
 func (s *Sandbox) ended(a *Attachment, boot string) bool {
-	return a.Undone || s.NetnsGone || !a.Attempted && s.Cleanups > 0 || s.EarlierBoot(boot)
+	return a.Undone || s.NetnsGone || (!a.Attempted && s.Cleanups > 0) || s.EarlierBoot(boot)
 }

@@ -19,7 +19,7 @@ const mainTable = 254
 // family.
 func DefaultRoute(r *types.Route) (v4, ok bool) {
 	ones, bits := r.Dst.Mask.Size()
-	if ones != 0 || bits == 0 || r.Table != nil && *r.Table != 0 && *r.Table != mainTable {
+	if ones != 0 || bits == 0 || (r.Table != nil && *r.Table != 0 && *r.Table != mainTable) {
 		return false, false
 	}
 	return bits == 32, true

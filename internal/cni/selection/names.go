@@ -70,7 +70,7 @@ func ObjectName(name string) error {
 func label(s string) bool {
 	for i := range len(s) {
 		c := s[i]
-		if alnum := c >= 'a' && c <= 'z' || c >= '0' && c <= '9'; !alnum && (c != '-' || i == 0 || i == len(s)-1) {
+		if alnum := (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9'); !alnum && (c != '-' || i == 0 || i == len(s)-1) {
 			return false
 		}
 	}

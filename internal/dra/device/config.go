@@ -44,7 +44,7 @@ func LinkConfig(c v2alpha1.DeviceConfig) (kernel.LinkConfig, bool) {
 
 // Passes reports whether a filter field is empty or lists a non-empty value.
 func Passes(allowed []string, value string) bool {
-	return len(allowed) == 0 || value != "" && slices.Contains(allowed, value)
+	return len(allowed) == 0 || (value != "" && slices.Contains(allowed, value))
 }
 
 // CheckMTU rejects an MTU that the link's driver does not support.

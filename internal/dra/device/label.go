@@ -14,7 +14,7 @@ import (
 // Label turns a kernel's name into a DNS label. One that had to be changed gets a checksum to stay unique.
 func Label(name string) string {
 	label := strings.Map(func(r rune) rune {
-		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' {
+		if (r >= 'a' && r <= 'z') || (r >= '0' && r <= '9') {
 			return r
 		}
 		return '-'

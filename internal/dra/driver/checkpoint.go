@@ -120,5 +120,5 @@ func (d *Driver) supported(ctx context.Context) bool {
 func versionSupported(v *version.Info) bool {
 	var major, minor int
 	_, err := fmt.Sscanf(v.Major+" "+v.Minor, "%d %d", &major, &minor) // some providers append "+"
-	return err != nil || major > minMajor || major == minMajor && minor >= minMinor
+	return err != nil || major > minMajor || (major == minMajor && minor >= minMinor)
 }

@@ -100,7 +100,7 @@ func (d *desiredSlices) missing(has []resourceapi.ResourceSlice) error {
 		return fmt.Errorf("each device of the shared pools %q serves only one claim, because the API server drops allowMultipleAllocations; "+
 			"turn on the feature gate DRAConsumableCapacity, the default since Kubernetes 1.36, and restart weft-agent", slices.Sorted(maps.Keys(unshared)))
 	}
-	if d.devices == nil || len(left) == 0 && more == 0 {
+	if d.devices == nil || (len(left) == 0 && more == 0) {
 		d.lastErr = nil
 		return nil
 	}

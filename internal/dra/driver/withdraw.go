@@ -29,7 +29,7 @@ func (d *Driver) withdraw(ctx context.Context, driver string) {
 			err = errors.Join(err, gone)
 		}
 	}
-	if err != nil && ctx.Err() == nil || errors.Is(ctx.Err(), context.DeadlineExceeded) {
+	if (err != nil && ctx.Err() == nil) || errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		d.cfg.Log.WarnContext(ctx, "cannot delete the ResourceSlices of a former driver name; the kubelet will remove them", "driver", driver, "error", err)
 	}
 }

@@ -259,7 +259,7 @@ func (h *Handover) Recover(ctx context.Context) error {
 // namespaceExists errs on the side of true, because the namespace may belong to a running pod.
 func (h *Handover) namespaceExists(ns kernel.Namespace) bool {
 	id, err := h.cfg.Kernel.NamespaceID(ns.Path)
-	return err == nil && id == ns.ID || err != nil && !errors.Is(err, fs.ErrNotExist)
+	return (err == nil && id == ns.ID) || (err != nil && !errors.Is(err, fs.ErrNotExist))
 }
 
 // sweepEvery is the interval for finding sandboxes that ended without a notification.

@@ -25,7 +25,7 @@ func finishedIn(s journal.State, ns kernel.Namespace) *record.Handover {
 	if err != nil || body == nil || body.Namespace != ns {
 		return nil
 	}
-	if moved, finished := outstanding(s, body); !finished || len(moved) == 0 && len(body.Links) > 0 {
+	if moved, finished := outstanding(s, body); !finished || (len(moved) == 0 && len(body.Links) > 0) {
 		return nil
 	}
 	return body

@@ -132,7 +132,7 @@ func nextHops(device v2alpha1.DeviceConfig) (all []ipam.Router) {
 
 func checkIPv6(r ipam.Request, device v2alpha1.DeviceConfig) error {
 	const minMTU = 1280
-	disabled := device.MTU != 0 && device.MTU < minMTU || device.InterfaceSysctlIPv6.Items()["disable_ipv6"] == "1"
+	disabled := (device.MTU != 0 && device.MTU < minMTU) || device.InterfaceSysctlIPv6.Items()["disable_ipv6"] == "1"
 	if disabled && slices.ContainsFunc(r.Ranges, func(from ipam.Range) bool { return from.Subnet.Addr().Is6() }) {
 		return errors.New("its IPv6 range cannot be used with an mtu below 1280 or the sysctl disable_ipv6")
 	}

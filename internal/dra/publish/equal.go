@@ -39,5 +39,5 @@ func equalAttribute(a, b resourceapi.DeviceAttribute) bool {
 }
 
 func equalPointer[T comparable](a, b *T) bool {
-	return a == b || a != nil && b != nil && *a == *b
+	return a == b || (a != nil && b != nil && *a == *b)
 }

@@ -38,7 +38,7 @@ func (c *Cluster) Previews(claim *Claim) (all []Preview) {
 			_, p.ClassKnown = c.Classes[r.DeviceClassName]
 			for _, driver := range c.Drivers {
 				fromClass, fromClaim, certain := c.entries(claim, r, driver)
-				if certain || mentions(r.Selectors, driver) || configured[r.Name] && len(fromClaim) > 0 {
+				if certain || mentions(r.Selectors, driver) || (configured[r.Name] && len(fromClaim) > 0) {
 					c.complete(&p, fromClass, fromClaim)
 					break
 				}

@@ -35,7 +35,7 @@ func Join(all []Range) Ranges {
 	slices.SortFunc(all, func(a, b Range) int { return a.From.Compare(b.From) })
 	joined := all[:0]
 	for _, r := range all {
-		if n := len(joined) - 1; n < 0 || joined[n].To.Less(r.From) && joined[n].To.Next() != r.From {
+		if n := len(joined) - 1; n < 0 || (joined[n].To.Less(r.From) && joined[n].To.Next() != r.From) {
 			joined = append(joined, r)
 		} else if joined[n].To.Less(r.To) {
 			joined[n].To = r.To

@@ -50,7 +50,7 @@ func (t *LinkTable) VLANs() (map[int]PortVLANs, error) {
 // them, so that an idle node never reads the ports of all its pods.
 func (t *LinkTable) expireVLANs(notified map[int]bool) {
 	for index := range notified {
-		if l := t.links[index]; index == 0 || l != nil && (l.Kind == "bridge" || l.MasterIndex != 0) {
+		if l := t.links[index]; index == 0 || (l != nil && (l.Kind == "bridge" || l.MasterIndex != 0)) {
 			t.vlans = nil
 		}
 	}

@@ -58,7 +58,7 @@ func (n *Netns) Reclaim(current, name string) error {
 	case errors.Is(noLink(err), ErrNoLink):
 	case err != nil:
 		return err
-	case other.Attrs().Flags&net.FlagUp != 0 || other.Type() != "dummy" && other.Type() != "tuntap":
+	case other.Attrs().Flags&net.FlagUp != 0 || (other.Type() != "dummy" && other.Type() != "tuntap"):
 		return &ClashError{Name: name}
 	default:
 		if err := n.handle.LinkDel(other); err != nil && !errors.Is(err, unix.ENODEV) {

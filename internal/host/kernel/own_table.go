@@ -68,7 +68,7 @@ func covering(routes []StaticRoute, dst netip.Prefix) (best StaticRoute, found b
 		if bits > dst.Bits() || !r.Destination.Contains(dst.Addr()) {
 			continue
 		}
-		if bits > best.Destination.Bits() || bits == best.Destination.Bits() && r.Priority <= best.Priority {
+		if bits > best.Destination.Bits() || (bits == best.Destination.Bits() && r.Priority <= best.Priority) {
 			best = r
 		}
 	}

@@ -77,7 +77,7 @@ func (l *Listener) open() (err error) {
 func (l *Listener) reopen() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if _, err := os.Lstat(l.cfg.Path); l.closed.Err() != nil || l.socket.inPlace() || err == nil && !l.cfg.Exclusive {
+	if _, err := os.Lstat(l.cfg.Path); l.closed.Err() != nil || l.socket.inPlace() || (err == nil && !l.cfg.Exclusive) {
 		return nil
 	}
 	l.cfg.Log.Warn("a socket was deleted; recreating it", "path", l.cfg.Path)

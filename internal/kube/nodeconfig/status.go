@@ -116,7 +116,7 @@ func (f *Follower) write(ctx context.Context, of *v2alpha1.CiliumNetworkDriverNo
 	case code == http.StatusNotFound: // either the object or the status subresource is missing
 		now := &v2alpha1.CiliumNetworkDriverNodeConfig{}
 		probeErr := f.cache.Client.Get().Resource(v2alpha1.NodeConfigResource).Name(of.Name).MaxRetries(0).Do(ctx).Into(now)
-		if apierrors.IsNotFound(probeErr) || probeErr == nil && now.UID != of.UID {
+		if apierrors.IsNotFound(probeErr) || (probeErr == nil && now.UID != of.UID) {
 			return true, nil
 		}
 		if probeErr != nil {

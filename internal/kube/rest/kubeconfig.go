@@ -205,7 +205,7 @@ func (l *loader) cluster(cfg *Config, s section) {
 	case server == "":
 		s.errorf("%s: server is missing", s.name)
 		return
-	case err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http":
+	case err != nil || u.Host == "" || (u.Scheme != "https" && u.Scheme != "http"):
 		s.errorf("%s: server %.100q is not a URL such as https://10.0.0.1:6443", s.name, server)
 		return
 	case u.User != nil || u.RawQuery != "" || u.Fragment != "":

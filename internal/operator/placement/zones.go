@@ -114,7 +114,7 @@ func requireOneOf(pod *corev1.Pod, choices []alternative) bool {
 	}
 	var terms []corev1.NodeSelectorTerm
 	for _, term := range before {
-		if *required != nil && matchesNothing(term) || slices.ContainsFunc(choices, func(r alternative) bool { return includes(term, r) }) {
+		if (*required != nil && matchesNothing(term)) || slices.ContainsFunc(choices, func(r alternative) bool { return includes(term, r) }) {
 			terms = append(terms, term)
 			continue
 		}

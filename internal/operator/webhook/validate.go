@@ -47,7 +47,7 @@ type object struct {
 
 // Validate validates the object in req. An error means that the request is malformed.
 func Validate(req *admissionv1.AdmissionRequest, kinds Kinds) (Verdict, error) {
-	if req.Operation != admissionv1.Create && req.Operation != admissionv1.Update || req.SubResource != "" {
+	if (req.Operation != admissionv1.Create && req.Operation != admissionv1.Update) || req.SubResource != "" {
 		return Verdict{}, nil
 	}
 	var now, before object

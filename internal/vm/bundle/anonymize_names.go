@@ -29,7 +29,7 @@ func (p *pseudonyms) matchInName(s string, i int) (n int, alias string) {
 func (p *pseudonyms) macInName(s string, i int) int {
 	const size = 12
 	rest := s[i:]
-	if i > 0 && isHex(s[i-1]) || hexSpan(rest[:min(len(rest), size+1)], "") != size {
+	if (i > 0 && isHex(s[i-1])) || hexSpan(rest[:min(len(rest), size+1)], "") != size {
 		return 0
 	}
 	if _, ok := p.macs[strings.ToLower(rest[:size])]; !ok {
@@ -88,8 +88,8 @@ func followsIPLabel(before, sep string) bool {
 func (p *pseudonyms) hexIPv4(s string, i int) (n int, alias string) {
 	const size = 8
 	rest := s[i:]
-	if !atWordStart(s, i) || hexSpan(rest[:min(len(rest), size+1)], "") != size || len(rest) > size && isLetter(rest[size]) ||
-		len(rest) > size && continuesUUID(rest[size:]) {
+	if !atWordStart(s, i) || hexSpan(rest[:min(len(rest), size+1)], "") != size || (len(rest) > size && isLetter(rest[size])) ||
+		(len(rest) > size && continuesUUID(rest[size:])) {
 		return 0, ""
 	}
 	octets, err := hex.DecodeString(rest[:size])

@@ -110,7 +110,7 @@ func (w *writeLimiter) wait(vmi *v1.VirtualMachineInstance, what change, now tim
 		w.replaced++
 		w.last = nil // count each overwrite once
 	}
-	if quiet := now.Sub(w.at); quiet > 2*lastWait || stands && quiet >= lastWait {
+	if quiet := now.Sub(w.at); quiet > 2*lastWait || (stands && quiet >= lastWait) {
 		w.replaced = 0
 	}
 	if !differs {

@@ -151,7 +151,7 @@ func (l *Listener) Inherit(addresses []string) (added bool) {
 	hasV4 := len(l.v4) > 0
 	hasV6 := len(l.v6) > 0
 	for _, text := range slices.Backward(addresses) {
-		if addr, _ := netip.ParseAddr(text); addr.Is4() && !hasV4 || addr.Is6() && !hasV6 {
+		if addr, _ := netip.ParseAddr(text); (addr.Is4() && !hasV4) || (addr.Is6() && !hasV6) {
 			l.tableOf(addr).see(addr, now)
 			added = true
 		}

@@ -27,7 +27,7 @@ func ParseLocal(uri, runtimeDir string) (Local, error) {
 	if err != nil {
 		return Local{}, fmt.Errorf("libvirt URI %q: %w", uri, errors.Unwrap(err))
 	}
-	if u.Scheme != "qemu" && u.Scheme != "qemu+unix" || u.Host != "" || u.Path != "/system" && u.Path != "/session" {
+	if (u.Scheme != "qemu" && u.Scheme != "qemu+unix") || u.Host != "" || (u.Path != "/system" && u.Path != "/session") {
 		return Local{}, fmt.Errorf("unsupported libvirt URI %q: use qemu:///system, qemu:///session or qemu+unix:///system?socket=PATH", uri)
 	}
 	l := Local{Name: "qemu://" + u.Path}

@@ -46,7 +46,7 @@ func (s *session) Read(b []byte) (int, error) {
 			return 0, io.EOF
 		}
 		field := func(i int) uint32 { return binary.BigEndian.Uint32(s.pending[i*word:]) }
-		s.opened = s.opened || field(1) == programRemote && field(3) == connectOpen && field(6) == statusOK
+		s.opened = s.opened || (field(1) == programRemote && field(3) == connectOpen && field(6) == statusOK)
 	}
 	n := copy(b, s.pending)
 	s.pending = s.pending[n:]

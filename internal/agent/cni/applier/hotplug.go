@@ -114,7 +114,7 @@ func matches(s *recordwatch.Sandbox, req Request) bool {
 			return false
 		case a.Selected && a.Done && !a.Undone:
 			j := slices.IndexFunc(want, func(e selection.Element) bool {
-				return cmp.Or(e.Namespace, s.PodNamespace)+"/"+e.Name == a.Network && e.Interface == a.Asked || req.Launcher && e.Interface == a.IfName
+				return (cmp.Or(e.Namespace, s.PodNamespace)+"/"+e.Name == a.Network && e.Interface == a.Asked) || (req.Launcher && e.Interface == a.IfName)
 			})
 			if j >= 0 {
 				want = slices.Delete(want, j, j+1)

@@ -89,7 +89,7 @@ func (a *Applier) RunRepair(ctx context.Context) error {
 
 // hasRoom reports whether another repair of a network may start.
 func hasRoom(running map[journal.Key]string, network string) bool {
-	return len(running) < sharedRepairs || len(running) < maxRepairs && !slices.Contains(slices.Collect(maps.Values(running)), network)
+	return len(running) < sharedRepairs || (len(running) < maxRepairs && !slices.Contains(slices.Collect(maps.Values(running)), network))
 }
 
 // repair asks weft-cni to create one interface again, and emits an event for each new failure.

@@ -47,7 +47,7 @@ func withoutDuplicates(primary []byte, appended []*netconf.Object) []byte {
 		kind := p.Text("type")
 		mesh := kind == "istio-cni" || kind == "linkerd-cni"
 		return slices.ContainsFunc(appended, func(a *netconf.Object) bool {
-			return mesh && a.Text("type") == kind || sameJSON(a.Bytes(), p.Bytes())
+			return (mesh && a.Text("type") == kind) || sameJSON(a.Bytes(), p.Bytes())
 		})
 	})
 }

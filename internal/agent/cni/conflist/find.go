@@ -80,7 +80,7 @@ func parsePrimary(f File) ([]byte, error) {
 	}
 	name, plugins := outline(f.Data)
 	// Check this first, so that an invalid Weft file is still recognized.
-	if name == aliasName || len(plugins) > 0 && facts.IsMetaPlugin(plugins[0].Text("type")) {
+	if name == aliasName || (len(plugins) > 0 && facts.IsMetaPlugin(plugins[0].Text("type"))) {
 		return nil, fmt.Errorf("%s %w", object, errOwn)
 	}
 	for _, raw := range f.Chained {
@@ -142,7 +142,7 @@ func delegate(f File, n netconf.Network) ([]byte, error) {
 	}
 	raw, list := o.Get("plugins")
 	_, single := o.Get("type")
-	if len(f.Chained) == 0 || n.LoadOnlyInlinedPlugins || single && (!list || netconf.IsNull(raw)) {
+	if len(f.Chained) == 0 || n.LoadOnlyInlinedPlugins || (single && (!list || netconf.IsNull(raw))) {
 		return data, nil
 	}
 	plugins := make([]string, len(n.Plugins))

@@ -212,7 +212,7 @@ func (w *Withdrawal) postpone(a Attached) {
 func (w *Withdrawal) unlessStuck(u *uninstall, a Attached, err error) error {
 	s := a.record
 	accepted := slices.ContainsFunc(s.Attachments, func(a record.Attachment) bool { return a.Pending() && !a.Rejected })
-	if err == nil || s.Cleanups < waitAttempts || accepted && time.Since(s.FirstCleanup) < waitTime {
+	if err == nil || s.Cleanups < waitAttempts || (accepted && time.Since(s.FirstCleanup) < waitTime) {
 		return err
 	}
 	u.logf("DEL keeps failing for pod %s, so Weft's removal no longer waits for it; check for leaked addresses: %v", a, err)

@@ -74,7 +74,7 @@ func (w *Watcher) checkLoss(ctx context.Context, i Interface, recorded recordwat
 // lossOf returns the zero value if base is intact or unknown.
 func (h host) lossOf(base recordwatch.Base) Loss {
 	link := h.byIndex[base.Index]
-	if base == (recordwatch.Base{}) || link != nil && (base.Bridge == "" || link.MasterIndex != 0) {
+	if base == (recordwatch.Base{}) || (link != nil && (base.Bridge == "" || link.MasterIndex != 0)) {
 		return Loss{}
 	}
 	name := "its host link " + cmp.Or(base.Name, "with index "+strconv.Itoa(base.Index))

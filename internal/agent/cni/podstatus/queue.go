@@ -81,7 +81,7 @@ func (q *queue) take(uid string) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	it := q.items[uid]
-	if it == nil || !it.urgent && time.Now().Before(it.notBefore) {
+	if it == nil || (!it.urgent && time.Now().Before(it.notBefore)) {
 		return false
 	}
 	if it.retry != nil {

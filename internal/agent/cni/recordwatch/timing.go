@@ -150,7 +150,7 @@ func (st *stopwatch) failRunning(s *Sandbox, at time.Time) (out []Timing) {
 func (st *stopwatch) stop(s *Sandbox, item int, at time.Time, failed bool) []Timing {
 	run := st.running[item]
 	delete(st.running, item)
-	if run == nil || run.verb == VerbDel && !run.started {
+	if run == nil || (run.verb == VerbDel && !run.started) {
 		return nil
 	}
 	plugin := s.pluginType(item, run.plugin)

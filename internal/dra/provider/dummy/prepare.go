@@ -71,7 +71,7 @@ func (s saved) matches(d Device, link kernel.Link) bool {
 		return link.Name == d.IfName && d.HWAddr != "" && strings.EqualFold(link.MAC.String(), d.HWAddr)
 	}
 	return link.Name == s.Mark || slices.Contains(link.AltNames, s.altName()) ||
-		len(s.MAC) != 0 && slices.Equal(link.MAC, s.MAC)
+		(len(s.MAC) != 0 && slices.Equal(link.MAC, s.MAC))
 }
 
 func (s saved) find(d Device, links []kernel.Link) (kernel.Link, error) {

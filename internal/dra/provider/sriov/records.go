@@ -42,7 +42,7 @@ func (r *Records) Close() error { return r.store.Close() }
 // Created implements Provisioned. It returns 0 on error, so the VFs are left alone.
 func (r *Records) Created(pf pci.Addr) (int, error) {
 	state, err := r.store.Read(journal.Key(pf))
-	if errors.Is(err, fs.ErrNotExist) || err == nil && len(state.Intents) == 0 {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && len(state.Intents) == 0) {
 		return 0, nil
 	}
 	if err != nil {
