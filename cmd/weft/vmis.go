@@ -49,7 +49,7 @@ report. On a node it comes from the local agent. --libvirt reads a local libvirt
 
 func (o *getOptions) listLibvirt(cmd *cobra.Command, r resource, uri string, names []string) error {
 	const perDomain = 10 * time.Second
-	if o.watch || o.socket+o.kubeconfig+o.labels+o.fields != "" {
+	if o.watch || o.socket != "" || o.kubeconfig != "" || o.hasSelector() {
 		return cli.Usagef("--libvirt cannot be combined with --socket, --kubeconfig, --watch or selectors")
 	}
 	local, err := source.ParseLocal(uri, o.getenv("XDG_RUNTIME_DIR"))

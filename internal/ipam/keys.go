@@ -56,13 +56,13 @@ type dnsKeys struct {
 
 // fill sets the empty keys from the flat file.
 func (k *keys) fill(flat *keys) {
-	if k.Range+k.Subnet == "" {
+	if k.Range == "" && k.Subnet == "" {
 		k.Range, k.Subnet = flat.Range, flat.Subnet
 	}
-	if k.Start+k.RangeStart == "" {
+	if k.Start == "" && k.RangeStart == "" {
 		k.Start, k.RangeStart = flat.Start, flat.RangeStart
 	}
-	if k.End+k.RangeEnd == "" {
+	if k.End == "" && k.RangeEnd == "" {
 		k.End, k.RangeEnd = flat.End, flat.RangeEnd
 	}
 	k.Probe = cmp.Or(k.Probe, flat.Probe)

@@ -44,7 +44,7 @@ func (p *parser) sharedLimits(top *element) limits {
 	if p.Type != TypeWhereabouts {
 		return p.limitsOf(top)
 	}
-	if top.Start+top.End != "" {
+	if top.Start != "" || top.End != "" {
 		p.warnf("ipam", "range_start and range_end have no effect without range; move them into an element of ipRanges")
 	}
 	return limits{}
@@ -56,7 +56,7 @@ func (p *parser) bounds(e *element, shared limits) Part {
 	if !subnet.IsValid() {
 		return Part{}
 	}
-	if first != "" && p.Type == TypeWhereabouts && e.Start+e.End != "" {
+	if first != "" && p.Type == TypeWhereabouts && (e.Start != "" || e.End != "") {
 		p.warnf(e.at+"range", "is written as first-last/length, so range_start and range_end are ignored")
 		e.Start, e.End = "", ""
 	}

@@ -72,7 +72,7 @@ func (p *parser) ranges(k *keys) {
 	sets := p.nestedSets(k)
 	var shared limits
 	switch {
-	case k.Range+k.Subnet != "":
+	case k.Range != "" || k.Subnet != "":
 		sets = slices.Insert(sets, 0, []*element{top})
 	case p.incomplete: // the caller has not read configuration_path, whose file may have the range
 	case len(k.IPRanges)+len(k.RangeSets)+len(k.Addresses) == 0:

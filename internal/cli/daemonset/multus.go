@@ -77,7 +77,7 @@ func (m *Multus) Sidecar() bool { return len(m.running()) > 1 }
 // HasOldFlags recognizes the daemon of Multus 3, which has no file of settings. An image's tag may be the
 // version of a distribution.
 func (m *Multus) HasOldFlags() bool {
-	return m.Flags["config"] == "" && m.Flags["cni-config-dir"]+m.Flags["multus-autoconfig-dir"] != ""
+	return m.Flags["config"] == "" && (m.Flags["cni-config-dir"] != "" || m.Flags["multus-autoconfig-dir"] != "")
 }
 
 // RejectsConflist reports whether Multus would take Weft's file for the primary network, and exit over its version.

@@ -86,3 +86,8 @@ func (p *planner) isolate(annotation string, e *selection.Element) {
 		cnierr.Quote(own), cnierr.Quote(e.Namespace), cnierr.Quote(strings.Join(p.conf.GlobalNamespaces, ",")))
 	e.Broken = !p.in.Explain // skip the lookup, so the error does not reveal whether the NAD exists
 }
+
+// RequestsNetworks reports whether a pod's annotations name a secondary or a default network.
+func RequestsNetworks(annotations map[string]string) bool {
+	return annotations[NetworksAnnotation] != "" || annotations[DefaultNetworkAnnotation] != ""
+}
