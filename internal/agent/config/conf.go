@@ -47,11 +47,11 @@ func (c *Config) checkConf() []error {
 	warnings, err := conflist.Options{AgentSocket: "/agent.sock", Extra: c.CNI.Conf}.Warnings()
 	var errs []error
 	for _, e := range errtext.Unjoin(err) {
-		f, ok := errors.AsType[*cnierr.Error](e)
+		cniErr, ok := errors.AsType[*cnierr.Error](e)
 		if !ok {
-			f = &cnierr.Error{Text: e.Error()}
+			cniErr = &cnierr.Error{Text: e.Error()}
 		}
-		errs = append(errs, c.confError(f.Field, f.Text))
+		errs = append(errs, c.confError(cniErr.Field, cniErr.Text))
 	}
 	for _, w := range warnings {
 		errs = append(errs, c.confError(w.Field, "weft-cni would warn on every call, so fix or remove this: "+w.Text))

@@ -111,8 +111,8 @@ func (d *NodeDoctor) checkConf() {
 			continue
 		}
 		_, warnings, err := netconf.Parse(c.Own.Bytes())
-		for _, f := range cnierr.All(err) {
-			d.Add(ResultFault, checks.Conf, c.Name+": "+f.Error(), "fix the file, or restart the agent if it generated the file")
+		for _, cniErr := range cnierr.All(err) {
+			d.Add(ResultFault, checks.Conf, c.Name+": "+cniErr.Error(), "fix the file, or restart the agent if it generated the file")
 		}
 		for _, w := range warnings {
 			d.Add(ResultWarn, checks.Conf, fmt.Sprintf("%s: %s", c.Name, (&cnierr.Error{Object: w.Object, Field: w.Field, Text: w.Text}).Error()), "")

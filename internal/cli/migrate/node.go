@@ -223,9 +223,9 @@ func (m *migration) checkValues(check checks.Name) {
 	if conf != nil {
 		m.cniDir = cmp.Or(m.cniDir, conf.CNIDir)
 	}
-	for _, f := range cnierr.All(err) {
-		if !strings.HasPrefix(f.Field, "delegates") {
-			m.AddAt(doctor.ResultFault, check, cmp.Or(m.from[f.Field], "file "+m.file), f.Field, f.Text, "correct the value before copying it to Weft")
+	for _, cniErr := range cnierr.All(err) {
+		if !strings.HasPrefix(cniErr.Field, "delegates") {
+			m.AddAt(doctor.ResultFault, check, cmp.Or(m.from[cniErr.Field], "file "+m.file), cniErr.Field, cniErr.Text, "correct the value before copying it to Weft")
 		}
 	}
 }

@@ -196,9 +196,9 @@ func (c *clusterMigration) checkValue(m *daemonset.Multus, key string, raw json.
 	conf := &netconf.Object{}
 	conf.Set(key, raw)
 	_, _, err := netconf.Parse(conf.Bytes())
-	for _, f := range cnierr.All(err) {
-		if strings.HasPrefix(f.Field, key) {
-			c.AddAt(doctor.ResultFault, checks.MultusSettings, m.String(), f.Field, f.Text, "correct the value in weft-values.yaml")
+	for _, cniErr := range cnierr.All(err) {
+		if strings.HasPrefix(cniErr.Field, key) {
+			c.AddAt(doctor.ResultFault, checks.MultusSettings, m.String(), cniErr.Field, cniErr.Text, "correct the value in weft-values.yaml")
 		}
 	}
 }

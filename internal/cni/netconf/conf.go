@@ -125,9 +125,9 @@ func (r *reader) check() {
 func prefixFields(field string, errs ...error) []error {
 	moved := make([]error, 0, len(errs))
 	for _, err := range errs {
-		for _, f := range cnierr.All(err) {
-			inner := *f
-			inner.Field = join(field, f.Field)
+		for _, cniErr := range cnierr.All(err) {
+			inner := *cniErr
+			inner.Field = join(field, cniErr.Field)
 			moved = append(moved, &inner)
 		}
 	}

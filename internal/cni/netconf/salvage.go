@@ -22,7 +22,7 @@ func Salvage(b []byte) *Conf {
 	r := reader{parser: p, conf: Defaults()}
 	r.conf.Raw = b
 	r.read(o)
-	if slices.ContainsFunc(cnierr.All(errors.Join(r.errs...)), func(f *cnierr.Error) bool { return f.Field == "stateDir" }) {
+	if slices.ContainsFunc(cnierr.All(errors.Join(r.errs...)), func(cniErr *cnierr.Error) bool { return cniErr.Field == "stateDir" }) {
 		return nil
 	}
 	return r.conf

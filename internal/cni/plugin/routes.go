@@ -50,7 +50,7 @@ func (d *displaced) family() kernel.Family {
 
 // through reports whether a replaced route used the interface.
 func (d *displaced) through(ifName string) bool {
-	return slices.ContainsFunc(d.Routes, func(r kernel.SavedRoute) bool { return r.Through(ifName) })
+	return slices.ContainsFunc(d.Routes, func(route kernel.SavedRoute) bool { return route.Through(ifName) })
 }
 
 // result is the parsed result of the attachment at index item.
@@ -70,9 +70,9 @@ func (t *transaction) setDefaults(ns *kernel.Netns, i int, a *plan.Attachment, o
 		if d.Routes, err = ns.SaveDefaultRoutes(d.family()); err != nil {
 			return nil, routeError(a, "default-route "+gw.String(), err)
 		}
-		for _, x := range present {
-			if routes := x.r.Defaults(!d.V6); len(routes) > 0 && x.item != i {
-				d.Reported = append(d.Reported, reportedRoutes{Network: x.a.Network, IfName: x.a.IfName, Routes: routes})
+		for _, other := range present {
+			if routes := other.r.Defaults(!d.V6); len(routes) > 0 && other.item != i {
+				d.Reported = append(d.Reported, reportedRoutes{Network: other.a.Network, IfName: other.a.IfName, Routes: routes})
 			}
 		}
 		all = append(all, d)
@@ -90,19 +90,20 @@ func (t *transaction) setDefaults(ns *kernel.Netns, i int, a *plan.Attachment, o
 }
 
 func (t *transaction) recordDisplaced(i int, own []byte, all []displaced) (*record.Displaced, error) {
-	d := &record.Displaced{Result: own}
-	var raw []byte
-	var err error
+	saved := &record.Displaced{Result: own}
 	if len(all) > 0 {
-		if d.Defaults, err = json.Marshal(all); err != nil {
+		defaults, err := json.Marshal(all)
+		if err != nil {
 			return nil, stateError(t.rec.Key(), err)
 		}
+		saved.Defaults = defaults
 	}
-	if raw, err = json.Marshal(d); err != nil {
+	raw, err := json.Marshal(saved)
+	if err != nil {
 		return nil, stateError(t.rec.Key(), err)
 	}
-	d.Result = nil // stored in the attachment
-	return d, t.append(journal.Phase{Phase: journal.Displacing, Item: i, Result: raw})
+	saved.Result = nil // stored in the attachment
+	return saved, t.append(journal.Phase{Phase: journal.Displacing, Item: i, Result: raw})
 }
 
 func routeError(a *plan.Attachment, field string, err error) error {
@@ -173,7 +174,8 @@ func (c *change) restoreFamily(ns *kernel.Netns, i int, d displaced) error {
 	if err != nil {
 		return err
 	}
-	if taken = taken || c.otherHasDefault(ns, i, d.family()); taken {
+	taken = taken || c.otherHasDefault(ns, i, d.family())
+	if taken {
 		d.Routes = nil
 	}
 	if d.guessed && !taken && !c.hasDefault(ns, i, d.family()) {
@@ -226,15 +228,15 @@ func (c *change) transferSaved(i int, d displaced) (taken bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		n := slices.IndexFunc(all, func(x displaced) bool { return x.V6 == d.V6 && x.through(a.IfName) })
+		n := slices.IndexFunc(all, func(other displaced) bool { return other.V6 == d.V6 && other.through(a.IfName) })
 		if n < 0 {
 			continue
 		}
-		x := &all[n]
-		x.Routes = slices.DeleteFunc(x.Routes, func(r kernel.SavedRoute) bool { return r.Through(a.IfName) })
-		x.Routes = append(x.Routes, d.Routes...)
-		x.Reported = slices.DeleteFunc(x.Reported, func(t reportedRoutes) bool { return t.IfName == a.IfName })
-		x.Reported = append(x.Reported, d.Reported...)
+		other := &all[n]
+		other.Routes = slices.DeleteFunc(other.Routes, func(route kernel.SavedRoute) bool { return route.Through(a.IfName) })
+		other.Routes = append(other.Routes, d.Routes...)
+		other.Reported = slices.DeleteFunc(other.Reported, func(rep reportedRoutes) bool { return rep.IfName == a.IfName })
+		other.Reported = append(other.Reported, d.Reported...)
 		if b.Displaced, err = c.recordDisplaced(j, nil, all); err != nil {
 			return false, err
 		}
@@ -294,7 +296,7 @@ func (c *change) fallBack(ns *kernel.Netns, d *displaced) error {
 func (c *change) restoreResults(i int, d displaced) error {
 	for j := range c.s.Attachments {
 		b := &c.s.Attachments[j]
-		n := slices.IndexFunc(d.Reported, func(t reportedRoutes) bool { return t.IfName == b.IfName && t.Network == b.Network })
+		n := slices.IndexFunc(d.Reported, func(rep reportedRoutes) bool { return rep.IfName == b.IfName && rep.Network == b.Network })
 		if j == i || n < 0 || !b.Present(true) {
 			continue
 		}

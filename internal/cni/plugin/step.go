@@ -27,7 +27,7 @@ func timeoutError(ctx context.Context, err error) error {
 	if ctx.Err() == nil {
 		return err
 	}
-	if f, ok := errors.AsType[*cnierr.Error](err); ok && f.Code != cnierr.Internal {
+	if cniErr, ok := errors.AsType[*cnierr.Error](err); ok && cniErr.Code != cnierr.Internal {
 		return err
 	}
 	// Keep a delegate's own code. A delegate killed at the deadline has none.

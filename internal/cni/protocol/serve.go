@@ -148,13 +148,13 @@ func NewError(err error, hints ...string) *Error {
 	}
 	e := &Error{Code: uint(errs[0].Code), Msg: cnierr.Bound(errs[0].Error(), maxMsg), Detail: cause.Of(err)}
 	var rest []string
-	for _, f := range errs {
-		if f.Code == cnierr.Config {
+	for _, cniErr := range errs {
+		if cniErr.Code == cnierr.Config {
 			e.Code = uint(cnierr.Config)
 		}
 	}
-	for _, f := range errs[1:] {
-		rest = append(rest, f.Error())
+	for _, cniErr := range errs[1:] {
+		rest = append(rest, cniErr.Error())
 	}
 	e.Details = cnierr.Bound(strings.Join(append(rest, hints...), "; "), maxDetails)
 	return e
