@@ -29,6 +29,7 @@ linters:
     - ineffassign
     - modernize
     - nilerr
+    - nolintlint
     - revive
     - sloglint
     - staticcheck
@@ -50,6 +51,8 @@ linters:
         - fmt.Fprint
         - fmt.Fprintf
         - fmt.Fprintln
+    nolintlint:
+      require-specific: true
     revive:
       rules:
         - name: exported
@@ -84,7 +87,7 @@ linters:
       analyze-types: true
       forbid:
         - pattern: ^time\.Sleep$
-          msg: wait for the event, use testing/synctest, or poll with internal/eventually
+          msg: wait for the event, or select on a timer and the context
         - pattern: ^os\.(Getenv|LookupEnv|Environ|ExpandEnv)$
           msg: the environment is read once, in main, and handed down
         - pattern: ^os\.Exit$
@@ -138,8 +141,8 @@ linters:
       - path: (^internal/host/(kernel|nsexec)/|_test\.go$)
         linters: [forbidigo]
         text: runtime\.LockOSThread
-      # The test delegate simulates slow plugins.
-      - path: ^test/delegate/
+      # Tests and their helpers advance synctest's clock, poll, and simulate slow programs.
+      - path: (_test\.go$|^test/|^internal/(eventually|vm/libvirttest)/)
         linters: [forbidigo]
         text: time\.Sleep
 

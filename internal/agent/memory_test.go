@@ -72,7 +72,7 @@ func (p *process) settled(t *testing.T) int {
 	t.Helper()
 	least, since := p.rss(t), time.Now()
 	for time.Since(since) < 2*time.Second {
-		time.Sleep(50 * time.Millisecond) //nolint:forbidigo // watches another process
+		time.Sleep(50 * time.Millisecond) // watches another process
 		if now := p.rss(t); now < least {
 			least, since = now, time.Now()
 		}

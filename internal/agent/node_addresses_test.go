@@ -61,13 +61,13 @@ func BenchmarkIdleAgent(b *testing.B) {
 		r.config["log"] = map[string]any{"level": "info"}
 		r.startInPod()
 	}
-	time.Sleep(15 * time.Second) //nolint:forbidigo // lets the agents finish starting
+	time.Sleep(15 * time.Second) // lets the agents finish starting
 	var used [2]time.Duration
 	for i, r := range rigs {
 		used[i] -= r.agent.cpu(b)
 	}
 	for b.Loop() {
-		time.Sleep(time.Minute) //nolint:forbidigo // the time that is measured
+		time.Sleep(time.Minute) // the time that is measured
 	}
 	for i, r := range rigs {
 		used[i] += r.agent.cpu(b)

@@ -80,7 +80,7 @@ func BenchmarkPolicyADD(b *testing.B) {
 					name := fmt.Sprint("pod", n)
 					r.server.Apply(r.pod(name, "lan"))
 					r.netns = kerneltest.Netns(b).Path()
-					time.Sleep(200 * time.Millisecond) //nolint:forbidigo // lets both agents finish their earlier work
+					time.Sleep(200 * time.Millisecond) // lets both agents finish their earlier work
 					start := time.Now()
 					r.add(name, "lan")
 					took[i] = append(took[i], time.Since(start))

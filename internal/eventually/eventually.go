@@ -55,6 +55,6 @@ func Within(t T, timeout time.Duration, what string, check func() error) {
 			t.Fatalf("timed out after %v waiting for %s: %v", timeout, what, err)
 			return
 		}
-		<-time.After(min(max(waited/8, time.Millisecond), 500*time.Millisecond))
+		time.Sleep(min(max(waited/8, time.Millisecond), 500*time.Millisecond))
 	}
 }

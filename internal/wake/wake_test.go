@@ -28,7 +28,7 @@ func TestSignal(t *testing.T) {
 			t.Errorf("without another signal Await returned after %s", time.Since(start))
 		}
 		go func() {
-			time.Sleep(time.Second) //nolint:forbidigo // of the bubble's own clock
+			time.Sleep(time.Second)
 			s.Raise()
 		}()
 		start = time.Now()

@@ -111,7 +111,7 @@ func removeCgroup(name string) error {
 			if !errors.Is(err, unix.EBUSY) || time.Now().After(deadline) {
 				return fmt.Errorf("remove cgroup: %w", err)
 			}
-			<-time.After(20 * time.Millisecond)
+			time.Sleep(20 * time.Millisecond)
 		}
 	}
 	return nil

@@ -126,7 +126,7 @@ func TestTeardown(t *testing.T) {
 		h.mu.Lock()
 		h.err = nil
 		h.mu.Unlock()
-		time.Sleep(detachPause) //nolint:forbidigo // the bubble's time
+		time.Sleep(detachPause)
 		expect("detaching b is retried", "a", "b")
 		cancel()
 		if len(e.seen) > 0 {

@@ -90,7 +90,7 @@ func weftLeaks() ([]string, error) {
 	// "weft-cni announce" takes a moment to notice that its link is gone.
 	processes, err := ownProcesses()
 	for end := time.Now().Add(time.Second); len(processes) > 0 && time.Now().Before(end); {
-		<-time.After(20 * time.Millisecond)
+		time.Sleep(20 * time.Millisecond) //nolint:forbidigo // there is no event for the end of a detached process
 		processes, err = ownProcesses()
 	}
 	return append(left, prefixed("process ", processes)...), err

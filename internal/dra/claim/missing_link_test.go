@@ -60,7 +60,7 @@ func TestUnprepareWithLinkInPod(t *testing.T) {
 			ended := make(chan struct{})
 			go func() {
 				defer close(ended)
-				<-time.After(50 * time.Millisecond)
+				time.Sleep(50 * time.Millisecond)
 				w.kernel.DestroyNamespace(ns.Path)
 			}()
 			if err := w.unprepare(t, claim); err != nil {

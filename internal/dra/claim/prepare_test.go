@@ -520,4 +520,4 @@ func FuzzReadEntry(f *testing.F) {
 }
 
 // wait advances the synctest clock.
-func wait(d time.Duration) { <-time.After(d) }
+func wait(d time.Duration) { time.Sleep(d) }

@@ -57,7 +57,7 @@ func TestDeletedSlicesShow(t *testing.T) {
 		looking.Go(func() { d.verifySlices(ctx, name, a) })
 		defer looking.Wait()
 		defer cancel()
-		time.Sleep(time.Hour) //nolint:forbidigo // of the bubble's clock
+		time.Sleep(time.Hour)
 		if text := shows(); text != "" {
 			t.Fatalf("slices are complete, but got problem %q", text)
 		}
@@ -66,7 +66,7 @@ func TestDeletedSlicesShow(t *testing.T) {
 		}
 		for range 8 { // more often than the check delay
 			a.HandleError(t.Context(), errors.New("admission says no"), "processing ResourceSlice objects")
-			time.Sleep(verifyDelay / 4) //nolint:forbidigo // of the bubble's clock
+			time.Sleep(verifyDelay / 4)
 		}
 		if text := shows(); !strings.Contains(text, "is missing 1 of 1 devices, including n1/fast/dummy0") || !strings.Contains(text, "admission says no") {
 			t.Errorf("status is %q", text)
@@ -74,7 +74,7 @@ func TestDeletedSlicesShow(t *testing.T) {
 		if _, err := all.Create(t.Context(), slice, metav1.CreateOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * maxVerifyDelay) //nolint:forbidigo // of the bubble's clock
+		time.Sleep(2 * maxVerifyDelay)
 		if text := shows(); text != "" {
 			t.Errorf("slices are restored, but got problem %q", text)
 		}

@@ -179,7 +179,7 @@ func (r *rig) deletionsLag(lag time.Duration) {
 		go func() {
 			for e := range source.ResultChan() {
 				if e.Type == watch.Deleted {
-					<-time.After(lag)
+					time.Sleep(lag)
 				}
 				timeout.Action(e.Type, e.Object)
 			}

@@ -161,7 +161,7 @@ func TestRefusedIsTriedAgain(t *testing.T) {
 		one := map[string][]int{"n1/a": {1}}
 		r.Set(Config{Driver: driver, Node: "n1", Pools: everything("a")})
 		r.expect(t, "first", one)
-		time.Sleep(30 * time.Second) //nolint:forbidigo // of the bubble's clock
+		time.Sleep(30 * time.Second)
 		r.expect(t, "in half a minute", one, one, one, one)
 		var tries []time.Duration
 		for _, at := range r.times {
@@ -174,7 +174,7 @@ func TestRefusedIsTriedAgain(t *testing.T) {
 		store.OnDevices(device.Dummy)(dummies(2))
 		r.expect(t, "a change is tried at once", map[string][]int{"n1/a": {2}})
 		fail(nil)
-		time.Sleep(2 * time.Minute) //nolint:forbidigo // of the bubble's clock
+		time.Sleep(2 * time.Minute)
 		r.expect(t, "repaired with a single update", map[string][]int{"n1/a": {2}})
 		fail(errors.New("again"))
 		store.OnDevices(device.Dummy)(dummies(1))
@@ -220,13 +220,13 @@ func TestPauses(t *testing.T) {
 		}
 		refuse(errors.New("no"))
 		r.Set(Config{Driver: driver, Node: "n1", Pools: everything("a")})
-		time.Sleep(5 * time.Minute) //nolint:forbidigo // of the bubble's clock
+		time.Sleep(5 * time.Minute)
 		check("five minutes", 1, 2, 4, 8, 16, 32, 60, 60, 60)
 		refuse(nil)
-		time.Sleep(2 * time.Minute) //nolint:forbidigo // of the bubble's clock
+		time.Sleep(2 * time.Minute)
 		refuse(errors.New("no"))
 		r.Set(Config{Driver: driver, Node: "n1", Pools: everything("b")})
-		time.Sleep(10 * time.Second) //nolint:forbidigo // of the bubble's clock
+		time.Sleep(10 * time.Second)
 		check("after a success", 1, 2, 4)
 	})
 }

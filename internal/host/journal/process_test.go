@@ -99,7 +99,7 @@ func helperHold(dir string) error {
 
 // helperWait simulates a hung delegate.
 func helperWait(string) error {
-	time.Sleep(time.Minute) //nolint:forbidigo // simulates a hanging delegate
+	time.Sleep(time.Minute) // simulates a hanging delegate
 	return nil
 }
 

@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 	case "take":
 		err = helperTake(os.Args[1])
 	case "wait":
-		time.Sleep(time.Minute) //nolint:forbidigo // simulates a hanging delegate
+		time.Sleep(time.Minute) // simulates a hanging delegate
 	default:
 		os.Exit(m.Run())
 	}

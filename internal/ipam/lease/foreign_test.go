@@ -64,7 +64,7 @@ func TestForeignLeaseExpires(t *testing.T) {
 				t.Fatalf("got %s, %v; want %s", addr, err, want)
 			}
 		}
-		<-time.After(foreignTime - time.Second)
+		time.Sleep(foreignTime - time.Second)
 		kept := p.sweep()
 		if len(kept) != 2 || len(kept[0].Spec.Holders) > 0 {
 			t.Fatalf("got %+v, want two leases without holders", kept)
@@ -72,7 +72,7 @@ func TestForeignLeaseExpires(t *testing.T) {
 		if why, _ := Reason(t.Context(), p.store, kept[0]); !strings.Contains(why, "02:00:00:00:00:01") {
 			t.Errorf("got the reason %q, want the MAC", why)
 		}
-		<-time.After(time.Second)
+		time.Sleep(time.Second)
 		if left := p.sweep(); len(left) > 0 {
 			t.Errorf("%d leases outlived their expiry", len(left))
 		}

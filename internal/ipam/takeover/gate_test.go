@@ -58,7 +58,7 @@ func TestGate(t *testing.T) {
 			{"no whereabouts", answers{404, 404, ""}, maxAge, true, true, false},
 		} {
 			server = step.server
-			<-time.After(step.after)
+			time.Sleep(step.after)
 			open, err := gate.Open(t.Context())
 			_, missing := os.Stat(file)
 			if open != step.open || (err != nil) != step.fails || (missing == nil) != step.file {

@@ -53,7 +53,7 @@ func TestRepeats(t *testing.T) {
 		err = nil
 		expect("after a failure", "a", "b")
 		expect("after a success")
-		<-time.After(rest.EventWindow)
+		time.Sleep(rest.EventWindow)
 		expect("in the next window", "a", "b")
 	})
 }

@@ -116,7 +116,7 @@ func newPruneRig(t *testing.T, ipam, ips, owner string) *pruneRig {
 // keeps checks as the operator does for a time, and then compares the claim's addresses.
 func (r *pruneRig) keeps(d time.Duration, want string) {
 	r.t.Helper()
-	for end := time.Now().Add(d); time.Now().Before(end); <-time.After(look) {
+	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(look) {
 		leases, _ := r.List(r.t.Context(), "")
 		if i := slices.IndexFunc(leases, func(l *lease.Lease) bool { return l.Spec.Address == r.stale }); i >= 0 {
 			leases[i].Spec.Holders = nil

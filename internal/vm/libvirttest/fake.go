@@ -193,7 +193,7 @@ func (f *Fake) Serve(c net.Conn) {
 			opened = true
 		}
 		if timeout := f.commandTimeout(field(1), request); !ok && timeout > 0 {
-			<-time.After(timeout)
+			time.Sleep(timeout)
 			payload = Failure(unresponsive, "Guest agent is not responding")
 			status = statusError
 			ok = true

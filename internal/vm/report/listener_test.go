@@ -15,7 +15,7 @@ import (
 
 func (l *Listener) sees(addresses ...string) {
 	for _, text := range addresses {
-		<-time.After(time.Second)
+		time.Sleep(time.Second)
 		addr := netip.MustParseAddr(text)
 		l.tableOf(addr).see(addr, time.Now())
 	}
@@ -33,9 +33,9 @@ func TestReplacedAddressExpiresAndTheLastOneStays(t *testing.T) {
 		var l Listener
 		l.sees("fd00::7", "192.0.2.7", "192.0.2.8")
 		l.wants(t, "192.0.2.8", "192.0.2.7", "fd00::7")
-		<-time.After(lifetime)
+		time.Sleep(lifetime)
 		l.wants(t, "192.0.2.8", "fd00::7")
-		<-time.After(24 * time.Hour)
+		time.Sleep(24 * time.Hour)
 		l.wants(t, "192.0.2.8", "fd00::7")
 	})
 }
@@ -45,7 +45,7 @@ func TestAddressesInUseKeepTheirOrder(t *testing.T) {
 		var l Listener
 		l.sees("192.0.2.7", "192.0.2.8")
 		for range 10 {
-			<-time.After(time.Minute)
+			time.Sleep(time.Minute)
 			l.sees("192.0.2.8", "192.0.2.7")
 			l.wants(t, "192.0.2.8", "192.0.2.7")
 		}
@@ -68,7 +68,7 @@ func TestInheritFillsOnlyEmptyFamilies(t *testing.T) {
 		if first, second := l.Inherit(earlier), l.Inherit(earlier); !first || second {
 			t.Errorf("Inherit added addresses: %t, then %t; want only the first time", first, second)
 		}
-		<-time.After(lifetime)
+		time.Sleep(lifetime)
 		l.wants(t, "192.0.2.8", "fd00::2", "fd00::1")
 		l.sees("fd00::1")
 		l.wants(t, "192.0.2.8", "fd00::1")

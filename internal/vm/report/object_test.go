@@ -179,7 +179,7 @@ func TestOnlyLastingDifferencesCount(t *testing.T) {
 			if got := w.problems.lasting(reasonDiffers); got != step.lasting {
 				t.Errorf("poll %d: lasting is %t", i, got)
 			}
-			<-time.After(kubeVirtPollInterval)
+			time.Sleep(kubeVirtPollInterval)
 		}
 	})
 }

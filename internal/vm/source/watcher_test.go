@@ -67,18 +67,18 @@ func TestPolling(t *testing.T) {
 		f.Addresses("127.0.0.1", "fe80::1")
 		_, latest := startWatcher(t, f)
 		latest()
-		<-time.After(time.Minute)
+		time.Sleep(time.Minute)
 		latest()
 		if f.AgentCalls() < 12 {
 			t.Errorf("a guest without address was called %d times a minute", f.AgentCalls())
 		}
 		f.Set(func() { f.Addresses("10.0.0.5") })
-		<-time.After(defaultFast)
+		time.Sleep(defaultFast)
 		if s := latest(); !s.hasAddress() {
 			t.Errorf("%+v: the address is not seen", s)
 		}
 		before := f.AgentCalls()
-		<-time.After(10 * defaultSlow)
+		time.Sleep(10 * defaultSlow)
 		latest()
 		if n := f.AgentCalls() - before; n < 9 || n > 11 {
 			t.Errorf("a guest with an address was called %d times in ten of the slow intervals", n)
@@ -87,7 +87,7 @@ func TestPolling(t *testing.T) {
 		for range 100 { // coalesced into one poll
 			f.SendEvent()
 		}
-		<-time.After(2 * debounce)
+		time.Sleep(2 * debounce)
 		latest()
 		if n := f.AgentCalls() - before; n < 1 || n > 3 {
 			t.Errorf("a hundred events caused %d calls", n)
@@ -105,43 +105,43 @@ func TestGuestDataExpires(t *testing.T) {
 		// The guest agent disconnects: its data becomes stale, then is dropped.
 		f.Set(func() { f.XML = libvirttest.XML("ns_vm", "disconnected") })
 		f.SendEvent()
-		<-time.After(2 * debounce)
+		time.Sleep(2 * debounce)
 		if s := latest(); s.Domain.Agent != vmistatus.AgentSilent {
 			t.Errorf("agent just gone: %v", s.Domain.Agent)
 		}
-		<-time.After(defaultGrace)
+		time.Sleep(defaultGrace)
 		if s := latest(); s.Domain.Agent != vmistatus.AgentDisconnected {
 			t.Errorf("agent gone for long: %v", s.Domain.Agent)
 		}
 		// It reconnects.
 		f.Set(func() { f.XML = libvirttest.XML("ns_vm", "connected") })
 		f.SendEvent()
-		<-time.After(2 * debounce)
+		time.Sleep(2 * debounce)
 		if s := latest(); s.Domain.Agent != vmistatus.AgentConnected {
 			t.Errorf("agent back: %v", s.Domain.Agent)
 		}
 		// A paused VM keeps its guest data indefinitely.
 		f.Set(func() { f.State = 3 })
 		f.SendEvent()
-		<-time.After(time.Hour)
+		time.Sleep(time.Hour)
 		if s := latest(); s.State != Paused || s.Domain.Agent != vmistatus.AgentSilent || time.Since(s.At) > defaultSlow || time.Since(s.Asked) < time.Hour {
 			t.Errorf("paused: %v %v, looked at %v, asked %v", s.State, s.Domain.Agent, s.At, s.Asked)
 		}
 		f.Set(func() { f.State = 1 })
 		f.SendEvent()
-		<-time.After(2 * debounce)
+		time.Sleep(2 * debounce)
 		// libvirt stops.
 		f.Set(func() { f.Silent, f.State = true, 0 })
 		f.Drop()
 		if s := latest(); s.Err == nil || s.Domain.Err == nil || s.Domain.Agent != vmistatus.AgentSilent || len(s.Domain.Guest) != 1 {
 			t.Errorf("libvirt just gone: %+v", s)
 		}
-		<-time.After(defaultGrace + time.Second)
+		time.Sleep(defaultGrace + time.Second)
 		if s := latest(); s.Domain.Agent != vmistatus.AgentDisconnected {
 			t.Errorf("libvirt gone for long: %v", s.Domain.Agent)
 		}
 		f.Set(func() { f.Silent, f.State = false, 1 })
-		<-time.After(lastRetry)
+		time.Sleep(lastRetry)
 		if s := latest(); s.Err != nil || s.Domain.Err != nil || s.Domain.Agent != vmistatus.AgentConnected {
 			t.Errorf("libvirt back: %+v", s)
 		}
@@ -164,24 +164,24 @@ func TestDroppedStaysDropped(t *testing.T) {
 				gone := func(when string) {
 					t.Helper()
 					f.SendEvent()
-					<-time.After(defaultGrace / 2)
+					time.Sleep(defaultGrace / 2)
 					if s := latest(); s.Domain.Agent != vmistatus.AgentDisconnected || s.Dropped.After(time.Now()) || s.Dropped.IsZero() {
 						t.Errorf("%s: agent %v, dropped %v", when, s.Domain.Agent, s.Dropped)
 					}
 				}
 				f.Set(func() { goes(f) })
 				f.SendEvent()
-				<-time.After(2 * defaultGrace)
+				time.Sleep(2 * defaultGrace)
 				gone("gone for long")
 				f.Set(func() { f.State = 3 })
 				gone("paused")
-				<-time.After(time.Hour)
+				time.Sleep(time.Hour)
 				gone("paused for long")
 				f.Set(func() { f.State = 1 })
 				gone("it runs again")
 				f.Set(func() { f.Guest, f.XML = good, xml })
 				f.SendEvent()
-				<-time.After(2 * defaultSlow)
+				time.Sleep(2 * defaultSlow)
 				if s := latest(); s.Domain.Agent != vmistatus.AgentConnected || !s.Dropped.IsZero() {
 					t.Errorf("after reconnecting: agent %v, dropped %v", s.Domain.Agent, s.Dropped)
 				}
@@ -211,7 +211,7 @@ func TestHungAgent(t *testing.T) {
 				}
 				f.Set(func() { f.Mute = true })
 				linkDown(f)
-				<-time.After(defaultAgent + 2*debounce)
+				time.Sleep(defaultAgent + 2*debounce)
 				s = latest()
 				if s.Err != nil || s.Domain.Err != nil || s.Domain.GuestErr == nil || s.Domain.Agent != vmistatus.AgentSilent || (len(s.Domain.Guest) == 0) != first {
 					t.Errorf("%+v %+v: want libvirt's data unchanged, and the agent's error and its last answer", s, s.Domain)
@@ -220,7 +220,7 @@ func TestHungAgent(t *testing.T) {
 					t.Errorf("%+v, want the change of the domain", s.Domain.Interfaces)
 				}
 				before := f.AgentCalls()
-				<-time.After(10 * time.Minute)
+				time.Sleep(10 * time.Minute)
 				if s = latest(); s.Err != nil || s.Domain.Err != nil || s.Domain.Agent != vmistatus.AgentDisconnected || s.At.Before(time.Now().Add(-defaultSlow-defaultLimit)) {
 					t.Errorf("%+v %+v: want a current domain and dropped guest data", s, s.Domain)
 				}
@@ -228,7 +228,7 @@ func TestHungAgent(t *testing.T) {
 					t.Errorf("the agent was called %d times in ten minutes", n)
 				}
 				f.Set(func() { f.Mute = false })
-				<-time.After(defaultSlow + defaultAgent + lastRetry)
+				time.Sleep(defaultSlow + defaultAgent + lastRetry)
 				if s = latest(); s.Domain.Agent != vmistatus.AgentConnected || s.Domain.GuestErr != nil || len(s.Domain.Guest) != 1 {
 					t.Errorf("%+v, want the agent's answer", s.Domain)
 				}
@@ -244,14 +244,14 @@ func TestFailingAgent(t *testing.T) {
 		f := libvirttest.New("ns_vm")
 		_, latest := startWatcher(t, f)
 		latest()
-		<-time.After(defaultSlow + time.Second) // the last success is older than the grace period
+		time.Sleep(defaultSlow + time.Second) // the last success is older than the grace period
 		good := f.Guest
 		fails := func(bool) ([]byte, uint32) { return libvirttest.Failure(86, "QEMU guest agent is not connected"), 1 }
 		f.Set(func() { f.Guest = fails })
 		f.SendEvent()
-		<-time.After(2 * debounce)
+		time.Sleep(2 * debounce)
 		before := f.AgentCalls()
-		<-time.After(defaultGrace - 6*debounce) // leave time to notice the pause within the grace period
+		time.Sleep(defaultGrace - 6*debounce) // leave time to notice the pause within the grace period
 		if s := latest(); s.Domain.Agent != vmistatus.AgentSilent || len(s.Domain.Guest) != 1 {
 			t.Errorf("an agent that fails for a short time: %+v", s.Domain)
 		}
@@ -260,18 +260,18 @@ func TestFailingAgent(t *testing.T) {
 		}
 		f.Set(func() { f.State = 3 })
 		f.SendEvent()
-		<-time.After(time.Hour)
+		time.Sleep(time.Hour)
 		if s := latest(); s.Domain.Agent != vmistatus.AgentSilent {
 			t.Errorf("paused: %v", s.Domain.Agent)
 		}
 		f.Set(func() { f.State = 1 })
 		f.SendEvent()
-		<-time.After(defaultGrace + defaultSlow)
+		time.Sleep(defaultGrace + defaultSlow)
 		if s := latest(); s.Domain.Agent != vmistatus.AgentDisconnected || s.Domain.GuestErr == nil {
 			t.Errorf("an agent that fails for long: %+v", s.Domain)
 		}
 		f.Set(func() { f.Guest = good })
-		<-time.After(defaultSlow)
+		time.Sleep(defaultSlow)
 		if s := latest(); s.Domain.Agent != vmistatus.AgentConnected || s.Domain.GuestErr != nil {
 			t.Errorf("it answers again: %+v", s.Domain)
 		}
@@ -285,13 +285,13 @@ func TestStartsLater(t *testing.T) {
 		f.SetDomains()
 		_, latest := startWatcher(t, f)
 		for range 3 {
-			<-time.After(5*time.Minute + 7*time.Second)
+			time.Sleep(5*time.Minute + 7*time.Second)
 			if s := latest(); !errors.Is(s.Err, ErrNoDomain) {
 				t.Errorf("%+v, want ErrNoDomain", s)
 			}
 			f.SetDomains("ns_vm")
 			f.SendEvent()
-			<-time.After(2 * debounce)
+			time.Sleep(2 * debounce)
 			if s := latest(); s.Err != nil || s.Domain == nil || s.Domain.Agent != vmistatus.AgentConnected {
 				t.Errorf("%+v, want a running domain", s)
 			}
@@ -317,15 +317,15 @@ func TestAgentRestartResetsBackoff(t *testing.T) {
 				good := f.Guest
 				before(f)
 				_, latest := startWatcher(t, f)
-				<-time.After(10 * time.Minute)
+				time.Sleep(10 * time.Minute)
 				f.Set(func() { f.XML = libvirttest.XML("ns_vm", "disconnected") })
 				f.SendEvent()
-				<-time.After(defaultAgent + lastRetry)
+				time.Sleep(defaultAgent + lastRetry)
 				f.Set(func() { f.XML, f.Mute, f.Guest = libvirttest.XML("ns_vm", "connected"), false, fails })
 				f.SendEvent()
-				<-time.After(2 * defaultFast)
+				time.Sleep(2 * defaultFast)
 				f.Set(func() { f.Guest = good })
-				<-time.After(2 * defaultFast)
+				time.Sleep(2 * defaultFast)
 				if s := latest(); s.Domain.Agent != vmistatus.AgentConnected || len(s.Domain.Guest) != 1 {
 					t.Errorf("%+v, want the agent's answer", s.Domain)
 				}
@@ -340,9 +340,9 @@ func TestGraceEndsUnseen(t *testing.T) {
 		var published Snapshot
 		w := NewWatcher(Config{Changed: func(s Snapshot) { published = s }})
 		w.publish(Snapshot{State: Running, Domain: &vmistatus.Domain{GuestErr: errors.New("it fails")}})
-		<-time.After(defaultGrace - time.Millisecond)
+		time.Sleep(defaultGrace - time.Millisecond)
 		w.publish(w.latest)
-		<-time.After(2 * time.Millisecond)
+		time.Sleep(2 * time.Millisecond)
 		select {
 		case <-w.graceEnd():
 			w.publish(w.latest)
@@ -377,9 +377,9 @@ func TestUnreadableAnswer(t *testing.T) {
 				if s := latest(); s.Err != nil || s.Domain == nil || s.Domain.GuestErr == nil || !strings.Contains(s.Domain.GuestErr.Error(), c.want) {
 					t.Fatalf("%+v %+v, want only a guest agent error", s, s.Domain)
 				}
-				<-time.After(2 * defaultGrace)
+				time.Sleep(2 * defaultGrace)
 				before, connections := f.AgentCalls(), f.Dialed()
-				<-time.After(10 * time.Minute)
+				time.Sleep(10 * time.Minute)
 				if n := f.AgentCalls() - before; n < c.least || n > 15 {
 					t.Errorf("the agent was called %d times in ten minutes", n)
 				}
@@ -387,7 +387,7 @@ func TestUnreadableAnswer(t *testing.T) {
 					t.Errorf("connected %d times more", n)
 				}
 				linkDown(f)
-				<-time.After(2 * debounce)
+				time.Sleep(2 * debounce)
 				if s := latest(); s.Domain.Interfaces[0].LinkState != "down" {
 					t.Errorf("%+v, want the link down", s.Domain.Interfaces)
 				}
@@ -405,7 +405,7 @@ func TestEventsArePaced(t *testing.T) {
 		before := f.AgentCalls()
 		for range 600 {
 			f.SendEvent()
-			<-time.After(100 * time.Millisecond)
+			time.Sleep(100 * time.Millisecond)
 		}
 		latest()
 		if n := f.AgentCalls() - before; n < 10 || n > 20 {
@@ -444,13 +444,13 @@ func TestHungLibvirt(t *testing.T) {
 		latest()
 		f.Set(func() { f.Silent = true })
 		f.SendEvent()
-		<-time.After(debounce + defaultLimit + time.Second)
+		time.Sleep(debounce + defaultLimit + time.Second)
 		s := latest()
 		if s.Err == nil || len(s.Domain.Guest) != 1 {
 			t.Errorf("%+v, want the error and the last answer", s)
 		}
 		f.Set(func() { f.Silent = false })
-		<-time.After(defaultLimit + lastRetry)
+		time.Sleep(defaultLimit + lastRetry)
 		if s := latest(); s.Err != nil {
 			t.Errorf("%v, want a reconnect", s.Err)
 		}
@@ -470,13 +470,13 @@ func TestPollingBacksOff(t *testing.T) {
 			f := libvirttest.New("ns_vm")
 			c.setup(f)
 			startWatcher(t, f)
-			<-time.After(time.Minute)
+			time.Sleep(time.Minute)
 			if n := f.AgentCalls(); n > c.firstMinute {
 				t.Errorf("%s: %d calls in the first minute", name, n)
 			}
-			<-time.After(5 * time.Minute)
+			time.Sleep(5 * time.Minute)
 			before := f.AgentCalls()
-			<-time.After(10 * defaultSlow)
+			time.Sleep(10 * defaultSlow)
 			if n := f.AgentCalls() - before; n < 9 || n > 11 {
 				t.Errorf("%s: %d calls in ten slow intervals", name, n)
 			}
@@ -493,12 +493,12 @@ func TestFrozenGuest(t *testing.T) {
 		w, latest := startWatcher(t, f)
 		latest()
 		w.SetFrozen(true)
-		<-time.After(time.Hour)
+		time.Sleep(time.Hour)
 		if s := latest(); s.State != Paused || s.Domain.Agent != vmistatus.AgentSilent || !s.hasAddress() || f.AgentCalls() != 1 {
 			t.Errorf("frozen: %+v after %d calls, want the first reply", s.Domain, f.AgentCalls())
 		}
 		w.SetFrozen(false)
-		<-time.After(2 * debounce)
+		time.Sleep(2 * debounce)
 		if s := latest(); s.State != Running || s.Domain.Agent != vmistatus.AgentConnected {
 			t.Errorf("thawed: %+v", s.Domain)
 		}
@@ -516,7 +516,7 @@ func TestHugeGuestIsTruncatedOrExplained(t *testing.T) {
 			f := libvirttest.New("ns_vm")
 			f.Addresses(ips...)
 			_, latest := startWatcher(t, f)
-			<-time.After(defaultGrace + time.Second)
+			time.Sleep(defaultGrace + time.Second)
 			if got := fmt.Sprint(vmistatus.Merge(vmistatus.Input{Domain: latest().Domain}).Warnings); !strings.Contains(got, want) {
 				t.Errorf("%d addresses: got %s, want %q", n, got, want)
 			}
@@ -530,21 +530,21 @@ func TestEveryNICsFirstAddressIsPolledFor(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f := libvirttest.New("ns_vm")
 			_, latest := startWatcher(t, f)
-			<-time.After(pluggedAfter)
+			time.Sleep(pluggedAfter)
 			synctest.Wait()
 			f.AddNIC(none)
 			f.SendEvent()
-			<-time.After(20 * time.Second)
+			time.Sleep(20 * time.Second)
 			f.AddNIC(leased)
-			<-time.After(2 * defaultFast)
+			time.Sleep(2 * defaultFast)
 			if got := fmt.Sprint(latest().Domain.Guest); !strings.Contains(got, leased) {
 				t.Errorf("plugged after %s: the guest has %s, want %s", pluggedAfter, got, leased)
 			}
 
 			f.AddNIC(none) // as a trunk has
-			<-time.After(10 * time.Minute)
+			time.Sleep(10 * time.Minute)
 			before := f.AgentCalls()
-			<-time.After(10 * defaultSlow)
+			time.Sleep(10 * defaultSlow)
 			if calls := f.AgentCalls() - before; calls > 11 {
 				t.Errorf("a trunk causes %d calls in 10 slow intervals", calls)
 			}
@@ -557,17 +557,17 @@ func TestATrunkLeavesTheRetriesOfAFailedCall(t *testing.T) {
 		f := libvirttest.New("ns_vm")
 		f.AddNIC("fe80::2")
 		_, latest := startWatcher(t, f)
-		<-time.After(time.Hour)
+		time.Sleep(time.Hour)
 		f.Set(func() {
 			f.Guest = func(bool) ([]byte, uint32) { return libvirttest.Failure(86, "QEMU guest agent is not connected"), 1 }
 		})
 		f.SendEvent()
-		<-time.After(2 * time.Second)
+		time.Sleep(2 * time.Second)
 		if latest().Domain.GuestErr == nil {
 			t.Fatal("the failure was not read")
 		}
 		f.AddNIC("fe80::2")
-		<-time.After(2 * defaultFast)
+		time.Sleep(2 * defaultFast)
 		if err := latest().Domain.GuestErr; err != nil {
 			t.Errorf("the call was not retried: %v", err)
 		}

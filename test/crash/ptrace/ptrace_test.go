@@ -81,7 +81,7 @@ func runChild(dir string) error {
 		if _, err := os.Stat(filepath.Join(dir, "enough")); err == nil {
 			return nil
 		}
-		<-time.After(10 * time.Millisecond)
+		time.Sleep(10 * time.Millisecond)
 	}
 	return errors.New("nothing happened")
 }
@@ -102,7 +102,7 @@ func runLooker(dir string) error {
 }
 
 func runSleeper(string) error {
-	<-time.After(time.Minute)
+	time.Sleep(time.Minute)
 	return nil
 }
 

@@ -354,7 +354,7 @@ func (r *machineRig) apiServerOutage() {
 	r.create("before", "", claiming("sriov-claim"))
 	r.has("before", "sriov0")
 	r.create("during", "", claiming("fast"))
-	r.withoutAPIServer(func() { <-time.After(time.Minute) })
+	r.withoutAPIServer(func() { time.Sleep(time.Minute) })
 	r.has("before", "sriov0")
 	r.has("during", "fast0")
 	r.remove("before", "during")

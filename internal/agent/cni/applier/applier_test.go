@@ -77,7 +77,7 @@ func (n *node) Do(_ context.Context, host string, o apply.Request) (apply.Respon
 	}
 	n.requests = append(n.requests, string(o.Key)+" "+time.Since(n.begin).String())
 	n.mu.Unlock()
-	time.Sleep(time.Second) //nolint:forbidigo // the bubble's clock
+	time.Sleep(time.Second)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.at--
@@ -99,10 +99,10 @@ func run(t *testing.T, n *node, d time.Duration, then func()) map[string]uint64 
 	var ended error
 	var wg sync.WaitGroup
 	wg.Go(func() { ended = a.RunCleanup(ctx) })
-	time.Sleep(d) //nolint:forbidigo // the bubble's clock
+	time.Sleep(d)
 	if then != nil {
 		then()
-		time.Sleep(d) //nolint:forbidigo // the bubble's clock
+		time.Sleep(d)
 	}
 	cancel()
 	wg.Wait()
@@ -277,7 +277,7 @@ func TestRetries(t *testing.T) {
 		var cleanup sync.WaitGroup
 		ctx, cancel := context.WithCancel(t.Context())
 		cleanup.Go(func() { a.RunCleanup(ctx) }) //nolint:errcheck // it has none
-		time.Sleep(5 * time.Second)              //nolint:forbidigo // the bubble's clock
+		time.Sleep(5 * time.Second)
 		want := []applier.Retry{{
 			Key: "a-eth0", Begun: time.Unix(1, 0), Tries: 1, Until: n.begin.Add(11 * time.Second), Reason: "failed: the plugin is not there",
 		}}
@@ -287,7 +287,7 @@ func TestRetries(t *testing.T) {
 		n.mu.Lock()
 		n.answer = done
 		n.mu.Unlock()
-		time.Sleep(time.Minute) //nolint:forbidigo // the bubble's clock
+		time.Sleep(time.Minute)
 		if got := a.Retries(); len(got) != 0 {
 			t.Errorf("retries after a successful cleanup: %v", got)
 		}

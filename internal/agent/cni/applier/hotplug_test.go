@@ -122,10 +122,10 @@ func (r *runner) follow(t *testing.T, d time.Duration, steps ...func(*applier.Ap
 		}
 	})
 	for _, step := range steps {
-		time.Sleep(d) //nolint:forbidigo // the bubble's clock
+		time.Sleep(d)
 		step(a)
 	}
-	time.Sleep(d) //nolint:forbidigo // the bubble's clock
+	time.Sleep(d)
 	cancel()
 	wg.Wait()
 	return a.HotPlugCounts()

@@ -275,7 +275,7 @@ func TestReportDuringReconcile(t *testing.T) {
 					r.put(s)
 					start := time.Now()
 					go func() { r.Report(r.t.Context(), reportOf(s)); answered <- time.Since(start) }()
-					<-time.After(time.Millisecond)
+					time.Sleep(time.Millisecond)
 				}
 				before(r)
 				if took := <-answered; took < time.Second || took > 1100*time.Millisecond {

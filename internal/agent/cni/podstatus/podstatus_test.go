@@ -68,7 +68,7 @@ func (r *rig) run() (stop func()) {
 
 // advance moves the fake clock forward.
 func (r *rig) advance(d time.Duration) {
-	<-time.After(d)
+	time.Sleep(d)
 	synctest.Wait()
 }
 
@@ -457,7 +457,7 @@ func TestRecordRemovedDuringReport(t *testing.T) {
 		s := sandbox("c1", "a", "uid-a", "10.0.0.2/24") // its pod is not known
 		r.put(s)
 		go func() {
-			<-time.After(500 * time.Millisecond)
+			time.Sleep(500 * time.Millisecond)
 			r.drop(s)
 		}()
 		start := time.Now()

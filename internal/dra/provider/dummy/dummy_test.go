@@ -39,7 +39,7 @@ func bubble(t *testing.T, h *host, count int, test func(r *rig)) {
 }
 
 func later() {
-	<-time.After(5 * time.Second)
+	time.Sleep(5 * time.Second)
 	synctest.Wait()
 }
 

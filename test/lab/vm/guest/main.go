@@ -121,7 +121,7 @@ func waitForDevice(path string) error {
 		if _, err := os.Stat(path); err == nil {
 			return nil
 		}
-		<-time.After(pause)
+		time.Sleep(pause)
 	}
 	devices, err := os.ReadDir("/sys/block")
 	return fmt.Errorf("timed out waiting for %s; block devices: %v, %w", path, devices, err)
@@ -236,6 +236,6 @@ func powerOff(status int) {
 	}
 	_ = unix.Reboot(unix.LINUX_REBOOT_CMD_POWER_OFF)
 	for {
-		<-time.After(time.Hour)
+		time.Sleep(time.Hour)
 	}
 }
