@@ -63,7 +63,7 @@ func mainStatus(m *testing.M, nodes int) int {
 	}
 	shared.Store(cp)
 	finished := context.AfterFunc(ctx, func() { // on a signal, do not wait for the running test
-		cp.StopKeepingLogs() //nolint:errcheck // the next lab removes any leftovers
+		cp.StopKeepingLogs() // the next lab removes any leftovers
 		os.Exit(1)
 	})
 	status := m.Run()

@@ -17,7 +17,7 @@ type Stream struct {
 	net.Conn
 
 	echoed atomic.Int64
-	broken context.Context //nolint:containedctx // its cause is the connection's error
+	broken context.Context // its cause is the connection's error
 }
 
 // OpenStream connects from the control plane's network namespace, and retries until the server accepts.

@@ -29,6 +29,6 @@ func (cp *ControlPlane) Webhook(handler http.Handler) (url string, authority []b
 		Handler: handler, ReadHeaderTimeout: time.Minute,
 		TLSConfig: &tls.Config{Certificates: []tls.Certificate{certificate}, MinVersion: tls.VersionTLS13},
 	}
-	go server.ServeTLS(listener, "", "") //nolint:errcheck // returns when the caller stops the server
+	go server.ServeTLS(listener, "", "") // returns when the caller stops the server
 	return "https://" + listener.Addr().String(), cp.authority.pem, server.Close, nil
 }

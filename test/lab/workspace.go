@@ -127,7 +127,7 @@ func archiveLogs(cache, dir string) string {
 		return ""
 	}
 	now := time.Now()
-	os.Chtimes(logs, now, now) //nolint:errcheck // only affects the pruning order
+	os.Chtimes(logs, now, now) // only affects the pruning order
 	if old, err := filepath.Glob(filepath.Join(cache, "logs", "*")); err == nil && len(old) > keptLogs {
 		slices.SortFunc(old, func(a, b string) int { return cmp.Compare(modified(a), modified(b)) })
 		for _, d := range old[:len(old)-keptLogs] {
@@ -190,7 +190,7 @@ func reapOne(cache, path string) error {
 func cleanUp(r record) error {
 	for _, p := range r.PIDs {
 		if start, err := startTime(p.PID); err == nil && start == p.Start {
-			syscall.Kill(p.PID, syscall.SIGKILL) //nolint:errcheck // it may have exited already
+			syscall.Kill(p.PID, syscall.SIGKILL) // it may have exited already
 		}
 	}
 	var errs []error

@@ -34,7 +34,7 @@ func bondDir(t *testing.T) string {
 	must(t, err)
 	dir := t.TempDir()
 	script := fmt.Sprintf("#!/bin/sh\nGOCOVERDIR=%s %s=1 exec %s\n", t.TempDir(), bondEnv, self)
-	must(t, os.WriteFile(filepath.Join(dir, bondType), []byte(script), 0o700)) //nolint:gosec // must be executable
+	must(t, os.WriteFile(filepath.Join(dir, bondType), []byte(script), 0o700))
 	return dir
 }
 

@@ -104,7 +104,7 @@ spec: {hostNetwork: true}
 func TestExplainMissingIPAM(t *testing.T) {
 	bin := t.TempDir()
 	for _, name := range []string{"bridge", "own"} {
-		if err := os.WriteFile(filepath.Join(bin, name), []byte("#!"), 0o700); err != nil { //nolint:gosec // a program
+		if err := os.WriteFile(filepath.Join(bin, name), []byte("#!"), 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}

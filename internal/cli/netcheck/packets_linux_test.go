@@ -23,7 +23,7 @@ func TestMain(m *testing.M) { os.Exit(kerneltest.Main(m)) }
 func run(t *testing.T, command string, lines ...string) {
 	t.Helper()
 	args := strings.Fields(command)
-	cmd := exec.Command(args[0], args[1:]...) //nolint:noctx // it also runs in cleanups
+	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Stdin = strings.NewReader(strings.Join(lines, "\n"))
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", command, err, out)

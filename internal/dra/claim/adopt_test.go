@@ -120,7 +120,7 @@ func TestAdoptReleasedClaim(t *testing.T) {
 		if len(r.rows.Allocations()) != 1 {
 			t.Fatal("the claim was not adopted")
 		}
-		go r.Run(t.Context()) //nolint:errcheck // always nil
+		go r.Run(t.Context())
 		wait(2 * orphanGrace)
 		if len(r.rows.Allocations()) != 1 {
 			t.Fatal("the device was released while its pod was terminating")
@@ -145,7 +145,7 @@ func TestAdoptedClaimsAreNotPolled(t *testing.T) {
 			r.api.add(preparedByCilium(fmt.Sprint("c", i), fmt.Sprint("p", i), data, i))
 		}
 		r.start(t)
-		go r.Run(t.Context()) //nolint:errcheck // always nil
+		go r.Run(t.Context())
 		wait(time.Hour)
 		synctest.Wait()
 		reads := 0
@@ -173,7 +173,7 @@ func TestOrphanedClaims(t *testing.T) {
 		if len(r.rows.Allocations()) != 2 {
 			t.Fatal("freed at once: the kubelet may still be ending the pod")
 		}
-		go r.Run(t.Context()) //nolint:errcheck // always nil
+		go r.Run(t.Context())
 		wait(2 * orphanGrace)
 		synctest.Wait()
 		if diff := cmp.Diff(map[string]int32{vfName(1): 5}, r.hw.vlans()); diff != "" {
@@ -213,7 +213,7 @@ func TestAdoptRetries(t *testing.T) {
 		if err := rec.Close(); err != nil {
 			t.Fatal(err)
 		}
-		go r.Run(t.Context()) //nolint:errcheck // always nil
+		go r.Run(t.Context())
 		wait(lastPause)
 		synctest.Wait()
 		if rows := r.rows.Allocations(); len(rows) != vfs {

@@ -26,7 +26,7 @@ func TestNICWithoutCarrierIsUnhealthyAfterAWhile(t *testing.T) {
 		p := &watchedPod{testNode: w, t: t, claimed: w.claim("nic-eth1", `{"podIfName":"net1"}`), ns: w.kernel.AddNamespace("/run/netns/s1")}
 		w.mustPrepare(t, p.claimed)
 		must(t, w.attach(t, p.ns))
-		go w.Run(t.Context()) //nolint:errcheck // always nil
+		go w.Run(t.Context())
 		wait(carrierGrace - time.Second)
 		expect(t, "events while the link may still negotiate", "", w.api.texts())
 		wait(checkInterval)

@@ -43,7 +43,7 @@ func watchPod(t *testing.T, w *testNode, parameters string) *watchedPod {
 	w.mustPrepare(t, p.claimed)
 	must(t, w.attach(t, p.ns))
 	reports := make(chan kubeletplugin.DeviceHealthReport)
-	go w.Run(t.Context()) //nolint:errcheck // always nil
+	go w.Run(t.Context())
 	go func() {
 		defer close(reports)
 		must(t, w.plugin.WatchHealthStatus(t.Context(), reports))

@@ -251,7 +251,7 @@ func TestPrepareThatCannotBeUndone(t *testing.T) {
 		if _, ok := errors.AsType[*BusyError](r.prepare(t, other)[other.UID].Err); !ok {
 			t.Error("the device is given to another claim")
 		}
-		go r.Run(t.Context()) //nolint:errcheck // always nil
+		go r.Run(t.Context())
 		wait(time.Minute)
 		if len(r.hw.vlans()) == 0 {
 			t.Fatal("the device was released despite the failure")
@@ -346,7 +346,7 @@ func TestPrepareWithoutStatus(t *testing.T) {
 				if hinted := strings.Contains(r.api.texts(), hint); hinted != (name != "hang") {
 					t.Errorf("RBAC hint present: %t, in %s", hinted, r.api.texts())
 				}
-				go r.Run(t.Context()) //nolint:errcheck // always nil
+				go r.Run(t.Context())
 				wait(time.Minute)
 				r.api.set(func() { r.api.err, r.api.hang = nil, false })
 				wait(2 * lastPause)
@@ -372,7 +372,7 @@ func TestStatusOfAFreedClaim(t *testing.T) {
 		}
 		r.api.set(func() { r.api.err = nil })
 		r.writeLater(types.NamespacedName{Namespace: "default", Name: "c1"}, claim.UID, 0)
-		go r.Run(t.Context()) //nolint:errcheck // always nil
+		go r.Run(t.Context())
 		wait(time.Hour)
 		if r.api.writes != 0 {
 			t.Error("the status of a freed claim was written")

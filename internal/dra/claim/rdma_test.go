@@ -150,7 +150,7 @@ func TestRDMAHealthAndNodesFollowTheDevice(t *testing.T) {
 		w := newRDMANode(t)
 		p := &watchedPod{testNode: w, t: t, claimed: w.claimOf(1, hcaName, true)}
 		w.mustPrepare(t, p.claimed)
-		go w.Run(t.Context()) //nolint:errcheck // always nil
+		go w.Run(t.Context())
 		change := func(ready, node string, now ...pci.RDMAInfo) {
 			t.Helper()
 			w.kernel.SetRDMADevices(now...)
@@ -232,7 +232,7 @@ func TestRenumberedNodesAskForARestart(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newRDMANode(t)
 			w.mustPrepare(t, w.claimOf(1, hcaName, true))
-			go w.Run(t.Context()) //nolint:errcheck // always nil
+			go w.Run(t.Context())
 			for _, devices := range c.steps {
 				wait(2 * checkInterval)
 				w.kernel.SetRDMADevices(devices...)

@@ -146,7 +146,7 @@ func TestRestartWritesTheStatus(t *testing.T) {
 		if len(r.rows.Allocations()) != 1 {
 			t.Fatal("no row")
 		}
-		go r.Run(t.Context()) //nolint:errcheck // always nil
+		go r.Run(t.Context())
 		wait(time.Minute)
 		r.api.set(func() { r.api.err = nil })
 		wait(3 * lastPause)
@@ -204,7 +204,7 @@ func TestRebootBeforeTheDeviceIsThere(t *testing.T) {
 				t.Errorf("%s: the device is given to another claim", call)
 			}
 		}
-		go r.Run(t.Context()) //nolint:errcheck // always nil
+		go r.Run(t.Context())
 		wait(10 * time.Second)
 		r.hw.set(func() { clear(r.hw.fault) })
 		wait(2 * lastPause)
@@ -246,7 +246,7 @@ func TestRecordDoesNotGrow(t *testing.T) {
 		clear(r.hw.vlan)
 		r.hw.set(func() { r.hw.fault["setup "+vfName(1)] = errors.New("no VF yet") })
 		r.start(t)
-		go r.Run(t.Context()) //nolint:errcheck // always nil
+		go r.Run(t.Context())
 		tried("setup")
 		r.hw.set(func() { clear(r.hw.fault) })
 		wait(2 * lastPause)
@@ -456,7 +456,7 @@ func TestStatusOfLateSetUp(t *testing.T) {
 		r.hw.fault["setup "+vfName(0)] = errors.New("the PF is not there yet")
 		r.start(t)
 		r.hw.set(func() { clear(r.hw.fault) })
-		go r.Run(t.Context()) //nolint:errcheck // always nil
+		go r.Run(t.Context())
 		wait(lastPause)
 		synctest.Wait()
 		if got := r.api.devices(claim); len(got) != 1 {

@@ -59,7 +59,7 @@ func TestUnprepareEndsInBoundedTime(t *testing.T) {
 			close(closed)
 			w.kernel.DestroyNamespace(held.Path)
 			w.api.remove(c)
-			go w.Run(t.Context()) //nolint:errcheck // always nil
+			go w.Run(t.Context())
 			wait(lastPause)
 			expect(t, "problems", "[]", w.withheld(t))
 			expect(t, "host", before, w.kernel.Snapshot())
@@ -157,7 +157,7 @@ func TestAbandonedClaimIsRestored(t *testing.T) {
 		before := w.kernel.Snapshot()
 		must(t, w.kernel.SetVF(pf, 0, kernel.VFChange{VLAN: new(1001)}))
 		w.AdoptAbandoned(preparedByCilium("c1", "p1", `{"Manager":"sr-iov","Dev":{"Addr":"0000:03:10.0","KernelIfaceName":"ens1f0v0"},"Config":{"vlan":1001}}`, 0), driver)
-		go w.Run(t.Context()) //nolint:errcheck // always nil
+		go w.Run(t.Context())
 		wait(time.Second)
 		expect(t, "reserved devices", 1, len(w.rows.Allocations()))
 		wait(2 * orphanGrace)

@@ -52,7 +52,7 @@ func (c *Claims) passOn(ctx context.Context, uid, from, to types.UID, consumers 
 	if err != nil {
 		return err
 	}
-	defer rec.Close() //nolint:errcheck // the writes have been checked
+	defer rec.Close()
 	pod := podOf(state.body)
 	resuming := state.repeatingSetup() && pod == to
 	if !resuming {

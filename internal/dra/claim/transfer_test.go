@@ -103,7 +103,7 @@ func TestAdoptedSharedClaim(t *testing.T) {
 		r.start(t)
 		r.api.share(c, "p2")
 		r.api.set(func() { delete(r.api.pods, "uid-p1") })
-		go r.Run(t.Context()) //nolint:errcheck // always nil
+		go r.Run(t.Context())
 		wait(2 * orphanGrace)
 		synctest.Wait()
 		if len(r.rows.Allocations()) != 1 {

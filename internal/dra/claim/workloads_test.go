@@ -324,7 +324,7 @@ func TestCDISpecFollowsRecreatedVFWithoutHandOver(t *testing.T) {
 		w := newTestNode(t, equippedHost(t))
 		c := w.claim(deviceName(0), vfioParameters)
 		w.mustPrepare(t, c)
-		go w.Run(t.Context()) //nolint:errcheck // always nil
+		go w.Run(t.Context())
 		wait(time.Minute)
 		must(t, errors.Join(w.kernel.SetNumVFs(pf, 0), w.kernel.SetNumVFs(pf, vfs)))
 		w.kernel.ChangeFunction(vf0, func(f *pci.Function) { f.IOMMUGroup = "8" })

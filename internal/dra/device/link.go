@@ -36,7 +36,7 @@ func Restore(k restorer, link kernel.Link, want kernel.LinkState, log *slog.Logg
 		log.Warn("cannot restore the link's name because another host link has it", "device", link.PCI, "name", want.Name, "error", err)
 		return nil
 	}
-	return err //nolint:wrapcheck // the caller names the device
+	return err // the caller names the device
 }
 
 // onlyClashes reports whether every leaf of the error tree is a name conflict.

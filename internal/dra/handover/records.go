@@ -60,7 +60,7 @@ func notReturned(links []record.Link, phases []journal.Phase) (left []record.Lin
 // bodyOf decodes a record's intent, or returns nil if it has none.
 func bodyOf(s journal.State) (*record.Handover, error) {
 	if len(s.Intents) == 0 {
-		return nil, nil //nolint:nilnil // an empty record is valid
+		return nil, nil // an empty record is valid
 	}
 	var body record.Handover
 	if err := json.Unmarshal(s.Intents[0].Body, &body); err != nil {

@@ -43,7 +43,7 @@ func (s *Store) displace(key Key, path string) (*CorruptError, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot move the damaged record %s to quarantine: %w", key, err)
 	}
-	defer directory.Close() //nolint:errcheck // opened for its lock
+	defer directory.Close()
 	if err := awaitLock(directory); err != nil {
 		return nil, fmt.Errorf("cannot move the damaged record %s to quarantine: lock the journal directory: %w", key, err)
 	}
@@ -66,7 +66,7 @@ func (s *Store) moveToQuarantine(key Key, reason string, move func(to string) er
 	if err != nil {
 		return "", fmt.Errorf("cannot move the damaged record %s to quarantine: %w", key, err)
 	}
-	defer dir.Close() //nolint:errcheck // opened for reading
+	defer dir.Close()
 	now := time.Now().UTC()
 	path := filepath.Join(dir.Name(), now.Format(quarantineTime)+"-"+string(key)+recordSuffix)
 	if err := move(path); err != nil {

@@ -47,7 +47,7 @@ func TestMain(m *testing.M) {
 // startHelper starts a helper on a store's directory and returns its first output line.
 func startHelper(t *testing.T, name, dir string) (*exec.Cmd, string) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), os.Args[0], dir) //nolint:gosec // this test itself
+	cmd := exec.CommandContext(t.Context(), os.Args[0], dir)
 	cmd.Env = append(os.Environ(), helperEnv+"="+name)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
@@ -79,7 +79,7 @@ func helperHold(dir string) error {
 	if err := r.Begin(Intent{PodUID: "u"}); err != nil {
 		return err
 	}
-	child := exec.Command(os.Args[0], dir) //nolint:gosec // this test itself
+	child := exec.Command(os.Args[0], dir)
 	child.Env = append(os.Environ(), helperEnv+"=wait")
 	child.ExtraFiles = []*os.File{r.LockFile()}
 	child.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -137,13 +137,13 @@ func TestHolderIsKilled(t *testing.T) {
 	cmd, line := startHelper(t, "hold", s.dir)
 	child, err := strconv.Atoi(line)
 	must(t, err)
-	defer syscall.Kill(-child, syscall.SIGKILL) //nolint:errcheck // gone when the test succeeds
+	defer syscall.Kill(-child, syscall.SIGKILL) // gone when the test succeeds
 
 	wantHolders := func(want ...LockOwner) {
 		t.Helper()
 		f, st, err := s.Peek("k")
 		must(t, err)
-		defer f.Close() //nolint:errcheck // opened for reading
+		defer f.Close()
 		got, err := LockOwners(f)
 		must(t, err)
 		byPID := cmpopts.SortSlices(func(a, b LockOwner) bool { return a.PID < b.PID })
@@ -211,7 +211,7 @@ func TestKilledAtCalls(t *testing.T) {
 	const calls = "openat,flock,newfstatat,fstat,pread64,unlinkat,write,fsync,renameat,renameat2,ftruncate,close"
 	for n := 1; n <= 75; n += 4 {
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-		cmd := exec.CommandContext(ctx, strace, "-f", "-qq", "-o", "/dev/null", //nolint:gosec // this test itself
+		cmd := exec.CommandContext(ctx, strace, "-f", "-qq", "-o", "/dev/null",
 			"--inject="+calls+":signal=SIGKILL:when="+strconv.Itoa(n), os.Args[0], s.dir)
 		// Few threads: strace counts the calls of each on its own.
 		cmd.Env = append(os.Environ(), helperEnv+"=loop", "GOMAXPROCS=1")
@@ -257,7 +257,7 @@ func wantWholeOrNone(t *testing.T, s *Store, kill int) {
 // A full disk is simulated with a tiny file system, or with RLIMIT_FSIZE without namespaces.
 func TestFullDisk(t *testing.T) {
 	dir := t.TempDir()
-	cmd := exec.CommandContext(t.Context(), os.Args[0], dir) //nolint:gosec // this test itself
+	cmd := exec.CommandContext(t.Context(), os.Args[0], dir)
 	cmd.Env = append(os.Environ(), helperEnv+"=mounted")
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS,
@@ -267,7 +267,7 @@ func TestFullDisk(t *testing.T) {
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Logf("cannot mount a private file system (%v): %s", err, out)
-		cmd = exec.CommandContext(t.Context(), os.Args[0], dir) //nolint:gosec // this test itself
+		cmd = exec.CommandContext(t.Context(), os.Args[0], dir)
 		cmd.Env = append(os.Environ(), helperEnv+"=full")
 		out, err = cmd.CombinedOutput()
 	}

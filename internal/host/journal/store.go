@@ -90,7 +90,7 @@ func PodUID(dir string, key Key) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	defer f.Close() //nolint:errcheck // opened for reading
+	defer f.Close()
 	b, err := readAll(f, key)
 	if err != nil || len(b) == 0 {
 		return "", err

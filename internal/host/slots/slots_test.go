@@ -269,7 +269,7 @@ func helperTake(state string) error {
 	if err != nil {
 		return err
 	}
-	child := exec.Command(os.Args[0], state) //nolint:gosec // this test itself
+	child := exec.Command(os.Args[0], state)
 	child.Env = append(os.Environ(), helperEnv+"=wait")
 	child.ExtraFiles = []*os.File{f}
 	if err := child.Start(); err != nil {
@@ -282,7 +282,7 @@ func helperTake(state string) error {
 // A delegate keeps the slot after its parent is killed.
 func TestDelegateKeepsTheSlot(t *testing.T) {
 	state := filepath.Join(t.TempDir(), "state")
-	cmd := exec.CommandContext(t.Context(), os.Args[0], state) //nolint:gosec // this test itself
+	cmd := exec.CommandContext(t.Context(), os.Args[0], state)
 	cmd.Env = append(os.Environ(), helperEnv+"=take")
 	out, err := cmd.StdoutPipe()
 	must(t, err)

@@ -38,7 +38,7 @@ type Config struct {
 type Listener struct {
 	cfg    Config
 	slots  chan struct{}
-	closed context.Context //nolint:containedctx // Accept takes no context
+	closed context.Context // Accept takes no context
 	close  context.CancelFunc
 
 	mu     sync.Mutex // keeps Close and reopen apart

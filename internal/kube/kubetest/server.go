@@ -119,7 +119,7 @@ func (s *Server) Start() {
 		s.tb.Fatal(err)
 	}
 	s.http.Close()
-	s.http = &httptest.Server{Listener: l, Config: &http.Server{Handler: http.HandlerFunc(s.serve)}} //nolint:gosec // a test's
+	s.http = &httptest.Server{Listener: l, Config: &http.Server{Handler: http.HandlerFunc(s.serve)}}
 	s.start()
 }
 

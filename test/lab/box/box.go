@@ -196,7 +196,7 @@ func (b *Box) readLoop() {
 		b.dispatch(m)
 	}
 	if b.cmd != nil {
-		b.cmd.Wait() //nolint:errcheck // the exit status does not matter
+		b.cmd.Wait() // the exit status does not matter
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -349,11 +349,11 @@ func (b *Box) Kill(name string) error {
 
 // Close kills all processes in the box and waits for init to exit.
 func (b *Box) Close() error {
-	b.conn.(*net.UnixConn).CloseWrite() //nolint:errcheck // init is killed below anyway
+	b.conn.(*net.UnixConn).CloseWrite() // init is killed below anyway
 	if b.cmd == nil {
 		return b.conn.Close()
 	}
-	b.cmd.Process.Kill() //nolint:errcheck // it may have exited already
+	b.cmd.Process.Kill() // it may have exited already
 	select {
 	case <-b.gone:
 	case <-time.After(closeTimeout):

@@ -72,7 +72,7 @@ func enter(pid int, kinds ...string) error {
 	fds := make([]int, 0, len(kinds))
 	defer func() {
 		for _, fd := range fds {
-			unix.Close(fd) //nolint:errcheck // nothing was written
+			unix.Close(fd)
 		}
 	}()
 	// Open all namespaces first, because entering the mount namespace changes /proc.

@@ -82,7 +82,7 @@ func Serve(owner io.ReadWriter) error {
 func (s *server) send(m message) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.out.Encode(m) //nolint:errcheck // see above
+	s.out.Encode(m)
 }
 
 func (s *server) handle(r request) error {
@@ -204,8 +204,8 @@ func proxy(outer net.Conn, to string) {
 	defer inner.Close()
 	done := make(chan struct{}, 2)
 	pipe := func(dst, src net.Conn) {
-		io.Copy(dst, src)               //nolint:errcheck // any error ends the connection
-		dst.(*net.TCPConn).CloseWrite() //nolint:errcheck // see above
+		io.Copy(dst, src) // any error ends the connection
+		dst.(*net.TCPConn).CloseWrite()
 		done <- struct{}{}
 	}
 	go pipe(inner, outer)
@@ -219,7 +219,7 @@ func linkUp(name string) error {
 	if err != nil {
 		return fmt.Errorf("open socket for %s: %w", name, err)
 	}
-	defer unix.Close(fd) //nolint:errcheck // nothing was written
+	defer unix.Close(fd)
 	r, err := unix.NewIfreq(name)
 	if err != nil {
 		return err

@@ -100,7 +100,7 @@ func TestConflistRestored(t *testing.T) {
 	const counter = "weft_conf_restored_total"
 	before := r.metrics()[counter]
 	renamed := publishedConf + ".cilium_bak"
-	t.Cleanup(func() { r.node.Exec(r.ctx(), "rm", "-f", renamed) }) //nolint:errcheck // best-effort cleanup
+	t.Cleanup(func() { r.node.Exec(r.ctx(), "rm", "-f", renamed) })
 	for n, c := range []struct{ name, script string }{
 		{"renamed", fmt.Sprintf("mv %s %s", publishedConf, renamed)},
 		{"removed", "rm " + publishedConf},

@@ -80,7 +80,7 @@ func (r *rig) sendTCP(from, to *corev1.Pod, address string, tries int) error {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	defer silent.Close() //nolint:errcheck // nothing was written
+	defer silent.Close()
 	if err := listener.Start(); err != nil {
 		r.t.Fatal(err)
 	}
@@ -94,7 +94,7 @@ func (r *rig) sendTCP(from, to *corev1.Pod, address string, tries int) error {
 	}
 	if err != nil {
 		cancel()
-		listener.Wait() //nolint:errcheck // it was killed
+		listener.Wait() // it was killed
 		return err
 	}
 	if err := listener.Wait(); err != nil {

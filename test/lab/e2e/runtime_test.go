@@ -163,7 +163,7 @@ func TestRuntimeKilledInADD(t *testing.T) {
 	r.nad("slow", `{"cniVersion":"1.0.0","type":"slow"}`)
 	r.write("/opt/cni/bin/slow", slowPlugin)
 	r.shell("chmod 755 /opt/cni/bin/slow && : > /var/lib/cni/slow")
-	t.Cleanup(func() { r.node.Exec(r.ctx(), "rm", "-f", "/opt/cni/bin/slow", "/var/lib/cni/slow") }) //nolint:errcheck // best-effort cleanup
+	t.Cleanup(func() { r.node.Exec(r.ctx(), "rm", "-f", "/opt/cni/bin/slow", "/var/lib/cni/slow") })
 	r.create("pod", "bridge, slow", withGracePeriod)
 	for n := range 2 {
 		r.wait("an ADD to start", func() error {

@@ -130,8 +130,8 @@ func TestOwnerIsKilled(t *testing.T) {
 	killed := false
 	t.Cleanup(func() {
 		if !killed {
-			owner.Process.Kill() //nolint:errcheck // it may have exited already
-			owner.Wait()         //nolint:errcheck // as above
+			owner.Process.Kill() // it may have exited already
+			owner.Wait()
 		}
 	})
 	eventually.Within(t, 2*time.Minute, "QEMU to start", func() error {

@@ -276,7 +276,7 @@ func TestRetries(t *testing.T) {
 		a := applier.New(applier.Options{Runner: n, Records: n, PodState: n.knows}, slog.New(slog.DiscardHandler))
 		var cleanup sync.WaitGroup
 		ctx, cancel := context.WithCancel(t.Context())
-		cleanup.Go(func() { a.RunCleanup(ctx) }) //nolint:errcheck // it has none
+		cleanup.Go(func() { a.RunCleanup(ctx) })
 		time.Sleep(5 * time.Second)
 		want := []applier.Retry{{
 			Key: "a-eth0", Begun: time.Unix(1, 0), Tries: 1, Until: n.begin.Add(11 * time.Second), Reason: "failed: the plugin is not there",

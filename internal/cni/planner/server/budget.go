@@ -17,7 +17,7 @@ import (
 // memory budget. It releases the budget after the response or when the session ends.
 type reader struct {
 	*session
-	ctx context.Context //nolint:containedctx // Read takes no context
+	ctx context.Context // Read takes no context
 
 	head [protocol.HeaderSize]byte
 	seen int   // header bytes read

@@ -60,7 +60,7 @@ func run(ctx context.Context, args []string) error {
 	case "build":
 		return lab.Build(ctx, lab.OptionsFromEnv())
 	case "up", ownerCommand:
-		flags.Parse(args[1:]) //nolint:errcheck // ExitOnError
+		flags.Parse(args[1:]) // ExitOnError
 		if args[0] == ownerCommand {
 			return own(ctx, *nodes)
 		}

@@ -77,7 +77,7 @@ func up(ctx context.Context, nodes int) error {
 		return err
 	}
 	theirs.Close()
-	stop := context.AfterFunc(ctx, func() { owner.Process.Signal(syscall.SIGTERM) }) //nolint:errcheck // it may have exited already
+	stop := context.AfterFunc(ctx, func() { owner.Process.Signal(syscall.SIGTERM) }) // it may have exited already
 	defer stop()
 	for lines := bufio.NewScanner(progress); lines.Scan(); {
 		if kubeconfig, ok := strings.CutPrefix(lines.Text(), "KUBECONFIG="); ok {
@@ -109,7 +109,7 @@ func own(ctx context.Context, nodes int) error {
 		fmt.Fprintln(out, "lab:", err)
 		return err
 	}
-	defer cp.Stop() //nolint:errcheck // the next lab removes any leftovers
+	defer cp.Stop() // the next lab removes any leftovers
 	if err := publish(cp); err != nil {
 		fmt.Fprintln(out, "lab:", err)
 		return err
@@ -127,7 +127,7 @@ func own(ctx context.Context, nodes int) error {
 type bestEffortWriter struct{ io.Writer }
 
 func (d bestEffortWriter) Write(p []byte) (int, error) {
-	d.Writer.Write(p) //nolint:errcheck // see the type's comment
+	d.Writer.Write(p) // see the type's comment
 	return len(p), nil
 }
 

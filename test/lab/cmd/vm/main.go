@@ -43,7 +43,7 @@ func main() {
 	defer stop()
 	if err := run(ctx, os.Args[1:]); err != nil {
 		fmt.Fprintln(os.Stderr, "vm:", err)
-		os.Exit(1) //nolint:gocritic // stop only matters while running
+		os.Exit(1) // stop only matters while running
 	}
 }
 
