@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/protocol/apply"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/host/journal"
@@ -228,7 +229,7 @@ func (w *Withdrawal) undoIfDeleted(ctx context.Context, u *uninstall, a Attached
 		return answer, err
 	}
 	request, err := json.Marshal(apply.Request{
-		Version: apply.Version, Task: apply.Undo, Conf: u.delConf(), Key: a.Key, Begun: a.begun, ResultsDir: w.ResultsDir,
+		Version: apply.Version, Task: apply.Undo, Conf: u.applyConf(), Key: a.Key, Begun: a.begun, ResultsDir: w.ResultsDir,
 	})
 	if err != nil {
 		return answer, err
@@ -238,6 +239,18 @@ func (w *Withdrawal) undoIfDeleted(ctx context.Context, u *uninstall, a Attached
 		err = json.Unmarshal(out, &answer)
 	}
 	return answer, err
+}
+
+// applyConf is delConf for "weft-cni apply", which requires a primary network although Undo reads only the record.
+// After an earlier withdrawal, no conflist names one.
+func (u *uninstall) applyConf() []byte {
+	if u.pluginConf() != nil {
+		return u.delConf()
+	}
+	conf, _ := netconf.ParseObject(u.delConf()) // delConf has encoded an object
+	conf.Set("clusterNetwork", netconf.String(u.ConfDir))
+	conf.Set("binDir", netconf.String(u.BinDir))
+	return conf.Bytes()
 }
 
 // primaryOnly reports whether the runtime can delete the sandbox without Weft. That excludes

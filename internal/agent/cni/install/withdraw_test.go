@@ -84,6 +84,19 @@ func TestWithdrawKeepsRecordsOfRunningPods(t *testing.T) {
 	must(t, err)
 }
 
+// A node on which CNI was turned off has such records, and no conflist.
+func TestWithdrawWithoutAConflist(t *testing.T) {
+	h := installed(t)
+	h.add("plain")
+	h.withdrawUntil("") // deletes the conflist
+	h.withdrawUntil("")
+	h.wantDels()
+
+	must(t, os.Remove(h.netns))
+	h.withdrawUntil("")
+	h.wantDels("DEL c-plain eth0")
+}
+
 // rewrite replaces the record of pod multi with its edited intent and the given phases.
 func (h *host) rewrite(edit func(*journal.Intent), phases ...journal.Phase) {
 	h.Helper()
