@@ -11,6 +11,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -73,8 +74,8 @@ func startWeft(tb testing.TB, role string, p primary, rows []row) *node {
 	tb.Helper()
 	off := []string{"hotPlug: false"}
 	for _, r := range rows {
-		if r.hasSwitch() {
-			off = append(off, r.offKey+": false")
+		if setting := r.offKey + ": false"; r.hasSwitch() && !slices.Contains(off, setting) {
+			off = append(off, setting)
 		}
 	}
 	n := startNode(tb, role, p, lab.BareOptions{})

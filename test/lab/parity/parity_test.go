@@ -60,7 +60,7 @@ func TestOnlyDocumentedDifferences(t *testing.T) {
 // newComparison starts the two nodes with Weft.
 func newComparison(t *testing.T, p primary) *comparison {
 	t.Helper()
-	c := &comparison{table: readTable(t), shown: map[string]bool{}}
+	c := &comparison{table: readTable(t, p), shown: map[string]bool{}}
 	c.weft = startWeft(t, "weft", p, nil)
 	c.switchedOff = startWeft(t, "off", p, c.table)
 	return c
