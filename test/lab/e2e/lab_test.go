@@ -7,9 +7,11 @@ import (
 	"bufio"
 	"cmp"
 	"fmt"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -25,11 +27,15 @@ func TestPlainPod(t *testing.T) {
 	lab.WaitRunning(t, namespace, "plain")
 	node := cp.Nodes()[0]
 	out, err := cp.Kubectl(t.Context(), "", "exec", "--namespace="+namespace, "plain", "--", "sh", "-c",
-		"echo hello > /proc/1/fd/1; ip -o -4 address show dev eth0; nc -w 5 $KUBERNETES_SERVICE_HOST $KUBERNETES_SERVICE_PORT < /dev/null && echo reached")
+		"echo hello > /proc/1/fd/1; ip -o address show dev eth0; nc -w 5 $KUBERNETES_SERVICE_HOST $KUBERNETES_SERVICE_PORT < /dev/null && echo reached")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if subnet := strings.TrimSuffix(node.Subnet, "0/24"); len(cp.Nodes()) == 1 && !strings.Contains(out, " "+subnet) {
+	inSubnet := func(word string) bool {
+		address, err := netip.ParsePrefix(word)
+		return err == nil && address.Masked().String() == node.Subnet
+	}
+	if len(cp.Nodes()) == 1 && !slices.ContainsFunc(strings.Fields(out), inSubnet) {
 		t.Errorf("no address of %s in %q", node.Subnet, out)
 	}
 	if !strings.Contains(out, "reached") {

@@ -44,9 +44,14 @@ func newHomeRig(t *testing.T) *homeRig {
 
 	const rename = "ip link set %s down; ip link set %[1]s name %s up; ip address replace 192.168.1.10/24 dev %[2]s; ip route add default via " + homeControlPlane
 	r.onNodes(fmt.Sprintf(rename, "mgmt", "eth1"))
+	r.moveIPv6("eth1")
 	t.Cleanup(func() {
 		r.onNodes("ip link delete br1 || true; iptables -F FORWARD; ip6tables -F FORWARD; " + fmt.Sprintf(rename, "eth1", "mgmt"))
+		r.moveIPv6("mgmt")
 	})
+	if hasIPv6() {
+		r.advertiseNodePrefix()
+	}
 
 	text, err := os.ReadFile(filepath.Join(r.cp.Root(), homeExample))
 	if err == nil {
@@ -65,7 +70,7 @@ func (r *homeRig) edit(text string, node int) string {
 		case "1":
 			return homeRouter
 		case "10":
-			return r.cp.Nodes()[node].Address
+			return r.cp.Nodes()[node].AddressIn(lab.IPv4)
 		default:
 			return homeSubnet + host
 		}

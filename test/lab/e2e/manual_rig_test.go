@@ -68,18 +68,21 @@ func (r *manualRig) uninstallAtEnd() {
 // brings the replies of other nodes' pods back through it.
 func (r *manualRig) routeServices() {
 	r.t.Helper()
-	const masquerade = "table ip lab { chain post { type nat hook postrouting priority 100; ip saddr 172.31.255.1 ct status dnat masquerade; }; }"
+	family := lab.Families[0]
+	protocol := map[lab.Family]string{lab.IPv4: "ip", lab.IPv6: "ip6"}[family]
+	masquerade := fmt.Sprintf("table %s lab { chain post { type nat hook postrouting priority 100; %[1]s saddr %s ct status dnat masquerade; }; }",
+		protocol, family.Management)
 	apply := func(route, nft string) {
 		_, err := r.node.Exec(r.ctx(), "nft", nft)
 		if err == nil {
-			err = r.cp.Script(r.ctx(), fmt.Sprintf("ip route %s 10.96.0.0/16 via %s", route, r.node.Address))
+			err = r.cp.Script(r.ctx(), fmt.Sprintf("ip route %s %s via %s", route, family.Services, r.node.Address))
 		}
 		if err != nil {
 			r.t.Error(err)
 		}
 	}
 	apply("add", masquerade)
-	r.t.Cleanup(func() { apply("delete", "delete table ip lab") })
+	r.t.Cleanup(func() { apply("delete", "delete table "+protocol+" lab") })
 }
 
 // pullBusybox gives the nodes the lab's busybox under the name that the manual uses.

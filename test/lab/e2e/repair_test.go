@@ -6,6 +6,7 @@ package e2e_test
 import (
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -48,7 +49,7 @@ func (r *rig) webState() string {
 func (r *rig) nodeReaches(address string) {
 	r.t.Helper()
 	r.wait("the node to reach "+address, func() error {
-		_, err := r.node.Exec(r.ctx(), "timeout", "1", "busybox", "wget", "-q", "-O-", "http://"+address+":8080/")
+		_, err := r.node.Exec(r.ctx(), "timeout", "1", "busybox", "wget", "-q", "-O-", "http://"+net.JoinHostPort(address, "8080"))
 		return err
 	})
 }

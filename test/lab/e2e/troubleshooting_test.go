@@ -4,12 +4,9 @@
 package e2e_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"os/exec"
 	"regexp"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -168,7 +165,7 @@ func (r *troubleRig) sourceFromSLAAC() {
 	const network = `{"type":"macvlan","master":"eth1","ipam":{"type":"static",
 		"addresses":[{"address":"192.168.1.230/24"},{"address":"` + assigned + `/64"}]}}`
 	const remote = "2001:db8::1"
-	r.advertise()
+	r.router.advertise(r.t, "eth1", "fd00:76::")
 	usesAssigned := func() bool {
 		r.wait("the router's advertisement", func() error {
 			return netns(r.pid(r.get("web"))).try(r.t.Context(), "ip -6 route show default | grep 'proto ra'; ! ip address show net1 | grep tentative")
@@ -188,20 +185,4 @@ func (r *troubleRig) sourceFromSLAAC() {
 	r.pipe(manual.Code(r.t, "guides/pod-networks.md", "{name: tuned}"), "kubectl apply -f -")
 	r.create("web", "tuned", withGracePeriod)
 	has(r.t, r.inNetwork(r.running("web"), "cat", "/proc/sys/net/ipv4/ip_forward", "/proc/sys/net/ipv6/conf/net1/autoconf"), "1\n0\n")
-}
-
-// advertise makes the router advertise its IPv6 prefix for SLAAC until the test ends.
-func (r *troubleRig) advertise() {
-	r.t.Helper()
-	ctx, stop := context.WithCancel(r.ctx())
-	cmd := exec.CommandContext(ctx, "nsenter", "--net", "--target", strconv.Itoa(int(r.router)),
-		"dnsmasq", "--no-daemon", "--conf-file=/dev/null", "--port=0", "--leasefile-ro", "--interface=eth1",
-		"--enable-ra", "--ra-param=eth1,4,1800", "--dhcp-range=fd00:76::,ra-only,64")
-	r.t.Cleanup(func() {
-		stop()
-		_ = cmd.Wait() // it was killed
-	})
-	if err := cmd.Start(); err != nil {
-		r.t.Fatal(err)
-	}
 }
