@@ -5,6 +5,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/weftnet/weft/internal/cni/validate"
@@ -45,11 +46,19 @@ func rules() []byte {
 			fmt.Fprintf(&b, "| `%s` | %s |\n", r.ID, r.Summary)
 		}
 	}
-	b.WriteString("\n## Warnings\n\n| Rule | Meaning | Remedy |\n|---|---|---|\n")
+	b.WriteString("\n## Warnings\n\n| Rule | Meaning |\n|---|---|\n")
 	for _, r := range rule.All() {
 		if r.Severity == rule.Warning {
-			fmt.Fprintf(&b, "| `%s` | %s | %s. |\n", r.ID, r.Summary, strings.ToUpper(r.Remedy[:1])+r.Remedy[1:])
+			fmt.Fprintf(&b, "| `%s` | %s |\n", r.ID, describeWarning(r))
 		}
 	}
 	return []byte(b.String())
+}
+
+// describeWarning adds the remedy only for the rules whose findings neither state nor imply one.
+func describeWarning(r rule.Rule) string {
+	if !slices.Contains([]rule.ID{rule.SecondDefaultRoute, rule.ConflictingRoutes, rule.PrimarySubnetOverlap}, r.ID) {
+		return r.Summary
+	}
+	return r.Summary + " " + strings.ToUpper(r.Remedy[:1]) + r.Remedy[1:] + "."
 }
