@@ -1,7 +1,7 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# docs/operations/security.md explains each rule. policy.yaml limits the operator to its own node labels.
+# policy.yaml limits the operator to its own node labels.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -10,13 +10,14 @@ metadata:
     app.kubernetes.io/name: weft
     app.kubernetes.io/component: operator
 rules:
+  # Sets the host-link labels.
   - apiGroups: [""]
     resources: [nodes]
     verbs: [list, watch, patch]
   - apiGroups: [k8s.cni.cncf.io]
     resources: [network-attachment-definitions]
     verbs: [get, list, watch]
-  # Finds the labels that a node's pods require, before it removes one.
+  # Finds the labels that a node's pods require, before it removes one, and the source of a VM's migration.
   - apiGroups: [""]
     resources: [pods]
     verbs: [list]

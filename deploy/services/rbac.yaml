@@ -1,7 +1,7 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# docs/operations/security.md explains each rule. policy.yaml limits the operator to its own slices.
+# policy.yaml limits the operator to its own slices.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -10,6 +10,7 @@ metadata:
     app.kubernetes.io/name: weft
     app.kubernetes.io/component: operator
 rules:
+  # Finds the endpoints.
   - apiGroups: [""]
     resources: [services, pods, nodes]
     verbs: [list, watch]
@@ -23,6 +24,7 @@ rules:
   - apiGroups: [""]
     resources: [services/finalizers]
     verbs: [update]
+  # Reports invalid Services.
   - apiGroups: [""]
     resources: [events]
     verbs: [create, patch]

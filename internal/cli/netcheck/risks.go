@@ -16,7 +16,13 @@ import (
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
-// docs/reference/cli.md lists what a probe pod can take from its node, or leave there, with each plugin.
+// These effects of a probe pod get no warning, because any pod of the network has them and they take nothing away:
+//
+//   - bridge leaves a bridge that it created, with accept_ra off, and with promiscMode in promiscuous mode.
+//   - ptp, and bridge with isGateway, leave IP forwarding on.
+//   - firewall leaves its shared chains. bandwidth and portmap add queues or rules only for the pod's own link.
+//   - ipoib, ovs and ovn-k8s-cni-overlay add a link or port until the pod is deleted.
+//   - dummy, tap, tuning, vrf, sbr and route-override change only the pod.
 
 // risk warns of harm that the probe pods may do. It does not refuse, because the check may be harmless, and a script
 // cannot answer a question.

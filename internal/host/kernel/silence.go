@@ -39,6 +39,7 @@ func (h *Host) Silenced(ns Namespace, name string) (silenced bool, err error) {
 }
 
 // Yield makes a link send nothing for a minute after another host has announced one of its present addresses.
+// So a duplicate address cuts the VM off for that minute, as can two migrations that end within two seconds.
 func (n *Netns) Yield(name string) error { return n.yield(name, yieldTime) }
 
 func (n *Netns) yield(name string, timeout time.Duration) error {
