@@ -49,7 +49,18 @@ func (s samples) row(name string, figure func(cycles) float64) row {
 func (c cycles) medianAdd() float64 { return quantile(c.add.batches, 0.5) }
 func (c cycles) medianDel() float64 { return quantile(c.del.batches, 0.5) }
 
-// rows returns the medians and the 99th percentiles. The limits are for the medians' ratios.
+// rounds returns each contender's times in milliseconds.
+func (s samples) rounds(times func(cycles) []time.Duration) map[column][]float64 {
+	all := map[column][]float64{}
+	for who, c := range s {
+		for _, took := range times(c) {
+			all[who] = append(all[who], milliseconds(took))
+		}
+	}
+	return all
+}
+
+// rows returns the medians of ADD and DEL, and then their 99th percentiles. The limits are for the medians' ratios.
 func (s samples) rows(work string, addLimit, delLimit float64) []row {
 	p99 := fmt.Sprintf(", p99 of %d calls", len(s[weft].add.calls))
 	return []row{
@@ -130,7 +141,10 @@ func (b *bench) burst(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		b.add(s.rows(work, noise, 0.9)...)
+		rows := s.rows(work, noise, 0.9)
+		rows[0] = rows[0].withRounds(s.rounds(func(c cycles) []time.Duration { return c.add.batches }))
+		rows[1] = rows[1].withRounds(s.rounds(func(c cycles) []time.Duration { return c.del.batches }))
+		b.add(rows...)
 		b.add(s.row(work+": CPU per ADD", func(c cycles) float64 { return medianOf(c.add.cpu, usage.total) }).charted())
 		b.cpu = map[column]usage{}
 		for who, c := range s {

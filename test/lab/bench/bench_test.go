@@ -53,43 +53,57 @@ func TestTableShowsLossesAndMissedTargets(t *testing.T) {
 	}
 }
 
-func TestFailedPartKeepsOtherResults(t *testing.T) {
-	dir := t.TempDir()
-	reports := func(name string, err error) part {
-		return part{name, func(b *bench, _ context.Context) error {
-			b.add(weftRow("<"+name+">", "ms", 1).charted())
-			return err
-		}}
-	}
-	all := []part{reports("single", nil), reports("burst", errors.New("broken")), reports("pods", nil)}
-	for _, c := range []struct {
-		host, parts, rows, incomplete string
-		fails                         bool
-	}{
-		{"a", "single", "single", "`burst` `large` `pods`", false},
-		{"a", "burst,pods", "single burst pods", "`burst` `large` `nads`", true},
-		{"b", "pods", "pods", "`single` `burst` `large` `nads`", false},
+func TestOnlyOverlappingRoundsCountAsNoDifference(t *testing.T) {
+	for want, thickRounds := range map[string][]float64{
+		"| 20 to 24 s | 18 to 21 s |  |  |  | no difference measured |  |  |":    {19, 21, 18},
+		"| 22 s | 19 s |  |  |  | 1.16 |  | **missed**, **Thick Multus wins** |": {19, 19.9, 18},
+		"| 22 s | 26 s |  |  |  | 0.85 |  |  |":                                  {25, 26, 27},
 	} {
-		o, errFlags := parseFlags([]string{"-docs", dir, "-parts", c.parts})
-		r, err := loadReport(dir, c.host)
-		if err := errors.Join(errFlags, err); err != nil {
+		r := row{Unit: "s", Values: map[column]float64{weft: 22, thick: median(thickRounds)}}
+		r = r.withRounds(map[column][]float64{weft: {22, 20, 24}, thick: thickRounds})
+		if got := table([]row{r}); !strings.HasSuffix(got, want+"\n") {
+			t.Errorf("the table does not end in %q:\n%s", want, got)
+		}
+	}
+}
+
+func TestOnlyAWholeRunIsPublished(t *testing.T) {
+	for name, c := range map[string]struct {
+		parts            string
+		limit            float64
+		err              error
+		fails, published bool
+	}{
+		"whole":         {parts: "single,burst", limit: 1, published: true},
+		"missed target": {parts: "single,burst", limit: 0, fails: true, published: true},
+		"partial":       {parts: "single", limit: 1},
+		"failed part":   {parts: "single,burst", limit: 1, err: errors.New("broken"), fails: true},
+	} {
+		reports := func(name string, err error) part {
+			return part{name, func(b *bench, _ context.Context) error {
+				b.add(weftRow("<"+name+">", "ms", 1).limit(c.limit).charted())
+				return err
+			}}
+		}
+		dir := t.TempDir()
+		o, err := parseFlags([]string{"-docs", dir, "-parts", c.parts})
+		if err != nil {
 			t.Fatal(err)
 		}
-		if err := (&bench{options: o, busy: using(0)}).measure(t.Context(), r, all); (err != nil) != c.fails {
-			t.Errorf("%+v: error %v", c, err)
+		err = (&bench{options: o, busy: using(0)}).measure(t.Context(), "host", []part{reports("single", c.err), reports("burst", nil)})
+		files, _ := os.ReadDir(dir)
+		if (err != nil) != c.fails || (len(files) > 0) != c.published {
+			t.Errorf("%s: error %v, files %v; want %+v", name, err, files, c)
 		}
-		page, _ := os.ReadFile(filepath.Join(dir, "performance.md"))
-		for _, p := range all {
-			if strings.Contains(string(page), "<"+p.name+">") != strings.Contains(c.rows, p.name) || !strings.Contains(string(page), ":** "+c.incomplete) {
-				t.Fatalf("%+v: wrong page:\n%s", c, page)
-			}
+		if !c.published {
+			continue
 		}
 		var svg struct {
 			Rects []struct{} `xml:"rect"`
 		}
 		content, _ := os.ReadFile(filepath.Join(dir, "performance.svg"))
-		if err := xml.Unmarshal(content, &svg); err != nil || len(svg.Rects) != 1+len(strings.Fields(c.rows)) {
-			t.Errorf("%+v: wrong chart (error %v):\n%s", c, err, content)
+		if err := xml.Unmarshal(content, &svg); err != nil || len(svg.Rects) != 3 {
+			t.Errorf("%s: want a background and two bars (error %v):\n%s", name, err, content)
 		}
 	}
 }
@@ -118,12 +132,15 @@ func TestPublishedPageHasEveryPartAndMatchesItsResults(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, p := range parts() {
-		if got := r.Parts[p.name]; got.Failed || len(got.Rows) == 0 {
-			t.Errorf("part %s has no complete results; run make bench BENCHFLAGS=-parts=%[1]s", p.name)
+		if len(r.Parts[p.name].Rows) == 0 {
+			t.Errorf("part %s has no results; run make bench", p.name)
 		}
 	}
 	dir := t.TempDir()
-	if err := r.save(dir); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "performance.json"), stored, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := rewritePage(dir); err != nil {
 		t.Fatal(err)
 	}
 	want, _ := os.ReadFile(filepath.Join(dir, "performance.md"))
@@ -157,7 +174,7 @@ func TestOnlyAnIdleHostIsPublished(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		err = (&bench{options: o, busy: using(c.cores...)}).measure(t.Context(), &report{Parts: map[string]results{}},
+		err = (&bench{options: o, busy: using(c.cores...)}).measure(t.Context(), "host",
 			[]part{{"single", func(*bench, context.Context) error { measured = true; return nil }}})
 		page, _ := os.ReadFile(filepath.Join(dir, "performance.md"))
 		if published := strings.Contains(string(page), "0.05 cores"); measured != c.measured || (err == nil) != c.measured || published != c.published || !published && page != nil {

@@ -36,7 +36,7 @@ func (b *bench) runningPods(ctx context.Context) error {
 	for who, all := range times {
 		r.Values[who] = median(all)
 	}
-	b.add(r)
+	b.add(r.withRounds(times))
 	return nil
 }
 

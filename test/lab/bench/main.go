@@ -76,7 +76,7 @@ func parseFlags(args []string) (o options, err error) {
 		names = append(names, p.name)
 	}
 	f := flag.NewFlagSet("bench", flag.ExitOnError)
-	selected := f.String("parts", strings.Join(names, ","), "`parts` to measure; the page keeps this host's earlier results for the others")
+	selected := f.String("parts", strings.Join(names, ","), "`parts` to measure; only a run of all is published, and an empty list rewrites the page from the stored results")
 	f.IntVar(&o.runs, "runs", 100, "measured `runs` with one pod; half as many for IPAM, a fifth with 8 networks or a large node")
 	f.IntVar(&o.warmup, "warmup", 2, "discarded `runs` before them")
 	f.IntVar(&o.bursts, "bursts", 7, "measured `runs` with many pods at once")
@@ -125,18 +125,23 @@ type bench struct {
 	busy func(context.Context) (float64, error)
 }
 
-// newBench changes to the repository's root, creates the state directory and builds the binaries.
-func newBench(ctx context.Context, o options) (*bench, error) {
+// enterRoot changes to the repository's root, to which the flags' paths are relative.
+func enterRoot() (string, error) {
 	here, err := os.Getwd()
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 	root, err := build.Root(here)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
+	return root, os.Chdir(root)
+}
+
+// newBench creates the state directory and builds the binaries.
+func newBench(ctx context.Context, root string, o options) (*bench, error) {
 	b := &bench{options: o, busy: busyCores, builder: build.Builder{Root: root, Progress: os.Stderr}}
-	if err := errors.Join(os.Chdir(root), os.MkdirAll(o.state, 0o755), b.build(ctx)); err != nil {
+	if err := errors.Join(os.MkdirAll(o.state, 0o755), b.build(ctx)); err != nil {
 		return nil, err
 	}
 	state, err := filepath.Abs(o.state)
@@ -169,7 +174,14 @@ func (b *bench) build(ctx context.Context) (err error) {
 }
 
 func run(ctx context.Context, o options) error {
-	b, err := newBench(ctx, o)
+	root, err := enterRoot()
+	if err != nil {
+		return err
+	}
+	if len(o.parts) == 0 {
+		return rewritePage(o.docs)
+	}
+	b, err := newBench(ctx, root, o)
 	if err != nil {
 		return err
 	}
@@ -181,15 +193,13 @@ func run(ctx context.Context, o options) error {
 	if b.version, err = describeVersion(ctx); err != nil {
 		return err
 	}
-	r, err := loadReport(o.docs, host+", "+b.controlPlane)
-	if err != nil {
-		return err
-	}
-	return b.measure(ctx, r, parts())
+	return b.measure(ctx, host+", "+b.controlPlane, parts())
 }
 
-// measure runs the selected parts and saves the report after each.
-func (b *bench) measure(ctx context.Context, r *report, all []part) error {
+// measure runs the selected parts. It publishes the results only if it has those of all parts, so that the page never
+// mixes runs. A missed target is published too.
+func (b *bench) measure(ctx context.Context, host string, all []part) error {
+	r := &report{Host: host, Parts: map[string]results{}}
 	var errs []error
 	for _, p := range all {
 		if !slices.Contains(b.parts, p.name) {
@@ -199,30 +209,39 @@ func (b *bench) measure(ctx context.Context, r *report, all []part) error {
 		if err != nil {
 			return errors.Join(append(errs, err)...)
 		}
-		fmt.Println("bench: measuring", p.name)
-		start := time.Now()
-		b.rows, b.cpu = nil, nil
-		limited, cancel := context.WithTimeout(ctx, b.timeout)
-		err = p.measure(b, limited)
-		if err != nil && limited.Err() != nil {
-			err = fmt.Errorf("exceeded -timeout %v: %w", b.timeout, err)
-		}
-		cancel()
+		err = b.measurePart(ctx, p)
 		if ctx.Err() != nil {
 			return errors.Join(append(errs, context.Cause(ctx))...)
 		}
-		r.Parts[p.name] = results{Version: b.version, Load: load, Rows: b.rows, CPU: b.cpu, Failed: err != nil}
 		if err != nil {
-			fmt.Printf("bench: %s failed: %v\n", p.name, err)
-			errs = append(errs, fmt.Errorf("part %s failed; repeat it with -parts %[1]s", p.name))
+			errs = append(errs, fmt.Errorf("part %s failed: %w", p.name, err))
+			continue
 		}
+		r.Parts[p.name] = results{Version: b.version, Load: load, Rows: b.rows, CPU: b.cpu}
 		if b.check && slices.ContainsFunc(b.rows, row.missed) {
 			errs = append(errs, fmt.Errorf("part %s missed a target", p.name))
 		}
-		fmt.Printf("%s%sbench: %s took %.0f s\n", table(b.rows), cpuTable(b.cpu), p.name, time.Since(start).Seconds())
-		errs = append(errs, r.save(b.docs))
 	}
-	return errors.Join(append(errs, r.save(b.docs))...) // without parts, this only rewrites the page
+	if len(r.Parts) < len(all) {
+		fmt.Println("bench: some parts failed or did not run, so nothing is published")
+		return errors.Join(errs...)
+	}
+	return errors.Join(append(errs, r.save(b.docs))...)
+}
+
+// measurePart fills b.rows and b.cpu, and prints them.
+func (b *bench) measurePart(ctx context.Context, p part) error {
+	fmt.Println("bench: measuring", p.name)
+	start := time.Now()
+	b.rows, b.cpu = nil, nil
+	ctx, cancel := context.WithTimeout(ctx, b.timeout)
+	defer cancel()
+	err := p.measure(b, ctx)
+	fmt.Printf("%s%sbench: %s took %.0f s\n", table(b.rows), cpuTable(b.cpu), p.name, time.Since(start).Seconds())
+	if err != nil && ctx.Err() != nil {
+		return fmt.Errorf("exceeded -timeout %v: %w", b.timeout, err)
+	}
+	return err
 }
 
 func (b *bench) add(rows ...row) { b.rows = append(b.rows, rows...) }

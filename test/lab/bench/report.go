@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,8 +18,7 @@ import (
 //go:embed page.tmpl
 var pageTemplate string
 
-// report holds the latest results of each part on one host. It is stored next to the page, so that one
-// part can be repeated alone.
+// report holds the results of all parts. It is stored next to the page, so that the page's text can change without a run.
 type report struct {
 	Host  string             `json:"host"`
 	Parts map[string]results `json:"parts"`
@@ -29,30 +27,25 @@ type report struct {
 type results struct {
 	Version string           `json:"version"` // of Weft
 	Load    float64          `json:"load"`    // cores in use before the part
-	Failed  bool             `json:"failed,omitempty"`
 	Rows    []row            `json:"rows"`
 	CPU     map[column]usage `json:"cpu,omitempty"`
 }
 
-// loadReport returns the report in dir, or an empty one unless it is from the same host.
-func loadReport(dir, host string) (*report, error) {
-	empty := &report{Host: host, Parts: map[string]results{}}
+// rewritePage applies the current template to the results in dir.
+func rewritePage(dir string) error {
+	if dir == "" {
+		return nil
+	}
 	file := filepath.Join(dir, "performance.json")
 	content, err := os.ReadFile(file)
-	if dir == "" || errors.Is(err, fs.ErrNotExist) {
-		return empty, nil
-	}
 	if err != nil {
-		return nil, err
+		return err
 	}
 	var r report
 	if err := json.Unmarshal(content, &r); err != nil {
-		return nil, fmt.Errorf("parse %s (delete it to start over): %w", file, err)
+		return fmt.Errorf("parse %s: %w", file, err)
 	}
-	if r.Host != host || r.Parts == nil {
-		return empty, nil
-	}
-	return &r, nil
+	return r.save(dir)
 }
 
 // save writes the results, the page and the chart, unless dir is empty.
@@ -63,15 +56,12 @@ func (r *report) save(dir string) error {
 	var fields struct {
 		Host, Version, Summary, Table, Met, CPU string
 		Load                                    float64
-		Incomplete, Missed                      []string
+		Missed                                  []string
 	}
 	var rows []row
 	var versions []string
 	for _, p := range parts() {
 		measured, ok := r.Parts[p.name]
-		if !ok || measured.Failed {
-			fields.Incomplete = append(fields.Incomplete, p.name)
-		}
 		if ok && !slices.Contains(versions, measured.Version) {
 			versions = append(versions, measured.Version)
 		}

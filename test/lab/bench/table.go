@@ -31,6 +31,7 @@ type row struct {
 	Name    string             `json:"name"`
 	Unit    string             `json:"unit,omitempty"`
 	Values  map[column]float64 `json:"values"`
+	Rounds  map[column]spread  `json:"rounds,omitempty"`
 	Higher  bool               `json:"higher,omitempty"`  // a higher value is better
 	Limit   *float64           `json:"limit,omitempty"`   // the worst value that meets the target
 	OfRatio bool               `json:"ofRatio,omitempty"` // Limit is for the ratio, not for Weft's value
@@ -62,7 +63,8 @@ const noise = 1.05
 // missed reports whether the row loses to thick Multus, or has a target that was not met or not measured.
 func (r row) missed() bool {
 	other, compared := r.Values[thick]
-	return compared && r.Values[weft] > other*noise || r.missesLimit()
+	loses := compared && r.Values[weft] > other*noise && !r.overlaps(thick)
+	return loses || r.missesLimit()
 }
 
 func (r row) missesLimit() bool {
@@ -97,7 +99,9 @@ func (r row) result() string {
 		notes = append(notes, "met")
 	}
 	for _, who := range []column{thick, thin, whereabouts} {
-		if value, ok := r.Values[who]; ok && r.worse(r.Values[weft], value) && r.format(value) != r.format(r.Values[weft]) {
+		value, measured := r.Values[who]
+		differs := measured && r.format(value) != r.format(r.Values[weft]) && !r.overlaps(who)
+		if differs && r.worse(r.Values[weft], value) {
 			notes = append(notes, "**"+string(who)+" wins**")
 		}
 	}
@@ -132,6 +136,9 @@ func figureFields() (all []field) {
 }
 
 func (r row) valueText(who column) string {
+	if rounds, ok := r.Rounds[who]; ok && r.overlaps(thick) {
+		return number(rounds.Min) + " to " + r.format(rounds.Max)
+	}
 	if value, ok := r.Values[who]; ok {
 		return r.format(value)
 	}
@@ -139,6 +146,9 @@ func (r row) valueText(who column) string {
 }
 
 func (r row) ratioText() string {
+	if r.overlaps(thick) {
+		return noDifference
+	}
 	if ratio, ok := r.ratio(); ok {
 		return fmt.Sprintf("%.2f", ratio)
 	}
