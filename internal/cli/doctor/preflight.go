@@ -133,10 +133,11 @@ func (d *ClusterDoctor) checkInstallPermissions(ctx context.Context) {
 // checkOtherSoftware looks for DaemonSets and settings that affect Weft.
 func (d *ClusterDoctor) checkOtherSoftware(ctx context.Context) {
 	d.checkWhereaboutsStopped(ctx)
-	if !d.cniDisabled() {
-		d.CheckHotPlugControllers()
-	}
+	replacesMultus := !d.cniDisabled()
 	for _, set := range d.sets {
+		if replacesMultus {
+			d.checkHotPlugController(set)
+		}
 		switch name := set.Name; {
 		case name == daemonset.Agent && len(d.agents) == 0:
 			d.AddAt(ResultFault, checks.Install, set.String(), "", "has no pods, so no agent runs",
