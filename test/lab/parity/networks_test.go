@@ -73,8 +73,11 @@ func createNetworks(tb testing.TB) {
 	tb.Helper()
 	var manifest strings.Builder
 	for name, config := range networks() {
-		fmt.Fprintf(&manifest, `{"apiVersion":"k8s.cni.cncf.io/v1","kind":"NetworkAttachmentDefinition","metadata":{"name":%q},"spec":{"config":%q}}`,
-			name, fmt.Sprintf(`{"cniVersion":"1.0.0","name":%q,%s}`, name, config))
+		manifest.WriteString(nadManifest(name, fmt.Sprintf(`{"cniVersion":"1.0.0","name":%q,%s}`, name, config)))
 	}
 	lab.Apply(tb, manifest.String(), "--server-side", "--validate=false")
+}
+
+func nadManifest(name, config string) string {
+	return fmt.Sprintf(`{"apiVersion":"k8s.cni.cncf.io/v1","kind":"NetworkAttachmentDefinition","metadata":{"name":%q},"spec":{"config":%q}}`, name, config)
 }

@@ -74,10 +74,6 @@ func TestSlowComponents(t *testing.T) {
 	}
 }
 
-func nadManifest(name, config string) string {
-	return fmt.Sprintf(`{"apiVersion":"k8s.cni.cncf.io/v1","kind":"NetworkAttachmentDefinition","metadata":{"name":%q},"spec":{"config":%q}}`, name, config)
-}
-
 // begin slows the component down until the test ends.
 func (s slowness) begin(t *testing.T, nodes []*node) {
 	t.Helper()
