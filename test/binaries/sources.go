@@ -27,7 +27,7 @@ func DependOnSources(tb testing.TB) {
 var visitSources = sync.OnceValue(func() error {
 	dir, err := root()
 	if err != nil {
-		return nil //nolint:nilerr // the lab VM has neither sources nor a cache
+		return nil // the lab VM has neither sources nor a cache
 	}
 	names, err := unrecordedNames(dir)
 	if err != nil {

@@ -37,7 +37,7 @@ func StartProcess(tb testing.TB, name string, args ...string) (log string) {
 		select {
 		case <-running.Done():
 		default:
-			if err := cp.box.End(context.Background(), name, syscall.SIGTERM); err != nil { //nolint:usetesting // the test's context is already canceled
+			if err := cp.box.End(context.Background(), name, syscall.SIGTERM); err != nil { // the test's context is already canceled
 				tb.Errorf("stop %s: %v", name, err)
 			}
 		}

@@ -169,7 +169,7 @@ func reapOne(cache, path string) error {
 	}
 	defer lock.Close()
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		return nil //nolint:nilerr // that lab is still running
+		return nil // that lab is still running
 	}
 	dir := filepath.Dir(path)
 	var r record

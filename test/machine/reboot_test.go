@@ -109,7 +109,7 @@ func (n *node) hang() {
 	conf := n.conf
 	n.conf = maps.Clone(conf)
 	n.conf["timeout"] = "1h"
-	cmd := n.command(context.Background(), "ADD", n.persistentPod("slow", "slow")) //nolint:usetesting // it outlives the test
+	cmd := n.command(context.Background(), "ADD", n.persistentPod("slow", "slow")) // it outlives the test
 	n.conf = conf
 	must(n.t, cmd.Start())
 	waitFor(n.t, "the delegate's call", func() bool {

@@ -49,9 +49,9 @@ func TestPacketThatArrivesWithoutARouteIsMarked(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			text := lanYAML("", `{"type":"macvlan","capabilities":{"ips":true},"ipam":{"type":"static"`+c.ipam+`}}`+c.next)
-			for _, host := range []int{5, 50} {
-				text += podYAML(fmt.Sprint("p", host), fmt.Sprintf(`[{"name":"lan","ips":["192.168.7.%d/%d"]}]`, host, c.bits))
-			}
+			const request = `[{"name":"lan","ips":["192.168.7.%d/%d"]}]`
+			text += podYAML("p5", fmt.Sprintf(request, 5, c.bits))
+			text += podYAML("p50", fmt.Sprintf(request, 50, c.bits))
 			r := report(t, false, 0, "-f", manifestDir(t, map[string]string{"all.yaml": text}))
 			var table strings.Builder
 			must(t, r.WriteTable(&table))

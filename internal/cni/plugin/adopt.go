@@ -19,7 +19,7 @@ import (
 func (h *handler) adopt(ctx context.Context, o apply.Request) (apply.Response, error) {
 	adds, err := multuscache.RuntimeAdds(o.ResultsDir, o.PodUID)
 	if err != nil {
-		return apply.Response{Outcome: apply.Unsure, Reason: err.Error()}, nil //nolint:nilerr // the reason carries it
+		return apply.Response{Outcome: apply.Unsure, Reason: err.Error()}, nil // the reason carries it
 	}
 	adds = slices.DeleteFunc(adds, func(a multuscache.RuntimeAdd) bool { return netnsAt(a.Sandbox.Netns).id == "" })
 	if len(adds) != 1 {
@@ -30,7 +30,7 @@ func (h *handler) adopt(ctx context.Context, o apply.Request) (apply.Response, e
 		return apply.Response{Outcome: apply.Kept, Reason: "Multus attached the pod"}, nil
 	}
 	if add.Err != nil {
-		return apply.Response{Outcome: apply.Unsure, Reason: add.Err.Error()}, nil //nolint:nilerr // the reason carries it
+		return apply.Response{Outcome: apply.Unsure, Reason: add.Err.Error()}, nil // the reason carries it
 	}
 	if err := h.open(); err != nil {
 		return apply.Response{}, err

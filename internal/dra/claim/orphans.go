@@ -98,11 +98,11 @@ func (c *Claims) releaseOrphans(ctx context.Context) error {
 func (c *Claims) releaseOrphan(ctx context.Context, uid types.UID, pods map[types.UID]*corev1.Pod) (done bool, err error) {
 	stored, err := c.records.Read(journal.Key(uid))
 	if err != nil {
-		return true, nil //nolint:nilerr // released or unreadable
+		return true, nil // released or unreadable
 	}
 	state, err := decodeState(stored, c.cfg.Boot)
 	if err != nil || state.phase == none {
-		return true, nil //nolint:nilerr // unreadable
+		return true, nil // unreadable
 	}
 	if pod := pods[podOf(state.body)]; pod != nil && !facts.Finished(pod.Status.Phase) && pod.DeletionTimestamp == nil {
 		return true, nil

@@ -209,7 +209,7 @@ func planDevice(claim *resourceapi.ResourceClaim, r resourceapi.DeviceRequestAll
 		return d, nil, nil
 	}
 	if err := checkConfig(dev, d.Config); err != nil {
-		config, _ := json.Marshal(d.Config) //nolint:errcheck // the value was decoded from JSON
+		config, _ := json.Marshal(d.Config) // the value was decoded from JSON
 		return d, nil, problem("config", string(config), "the device cannot be prepared with these parameters", err)
 	}
 	var err error

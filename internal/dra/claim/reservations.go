@@ -45,7 +45,7 @@ func newReservations(name podNameFunc) *reservations {
 func (r *reservations) plan(claim *resourceapi.ResourceClaim, in planInput, rows func() []device.Allocation) (claimPlan, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	pod, _ := consumer(claim) //nolint:errcheck // plan reports it
+	pod, _ := consumer(claim) // plan reports it
 	for _, row := range rows() {
 		u := deviceUse{
 			claim: row.Claim, uid: row.ClaimUID, pod: row.PodUID, device: row.DeviceName, share: row.ShareID, explicit: row.Config.PodIfName != "",

@@ -103,11 +103,11 @@ func (c *Claims) writeAgain(ctx context.Context, name types.NamespacedName, uid 
 	defer cancel()
 	stored, err := c.records.Read(journal.Key(uid))
 	if err != nil {
-		return nil //nolint:nilerr // without a record there is nothing to write
+		return nil // without a record there is nothing to write
 	}
 	state, err := decodeState(stored, c.cfg.Boot)
 	if err != nil || state.phase != ready {
-		return nil //nolint:nilerr // not prepared
+		return nil // not prepared
 	}
 	if err := c.putCurrentEntries(ctx, name, uid, state); err != nil {
 		err = fmt.Errorf("write the status of claim %s: %w", name, err)

@@ -31,7 +31,7 @@ func (h *Host) HostLinks() ([]Link, error) {
 		}
 		var stacked []netlink.Link
 		for _, id := range ids {
-			links, _ := dump(func() ([]netlink.Link, error) { return n.stackedLinks(id) }) //nolint:errcheck // a namespace can end at any time
+			links, _ := dump(func() ([]netlink.Link, error) { return n.stackedLinks(id) }) // a namespace can end at any time
 			stacked = append(stacked, links...)
 		}
 		// The kernel gives the host an ID for itself when it first describes such a link.

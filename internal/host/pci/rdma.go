@@ -38,7 +38,7 @@ func (b *Bus) RDMADevices() ([]RDMAInfo, error) {
 		return nil, wrap("list RDMA devices", err)
 	}
 	verbs := map[string]string{}
-	entries, _ := b.list(nodes) //nolint:errcheck // Verbs stays empty
+	entries, _ := b.list(nodes) // Verbs stays empty
 	for _, node := range entries {
 		verbs[b.text(nodes, node, "ibdev")] = node
 	}
@@ -69,13 +69,13 @@ func (b *Bus) RDMADevices() ([]RDMAInfo, error) {
 
 // text returns an attribute, or "" if it is unreadable.
 func (b *Bus) text(parts ...string) string {
-	data, _ := b.sysfs.ReadFile(path.Join(parts...)) //nolint:errcheck // see above
+	data, _ := b.sysfs.ReadFile(path.Join(parts...))
 	return strings.TrimSpace(string(data))
 }
 
 // parentFunction returns the PCI function that a device of a class belongs to, or "".
 func (b *Bus) parentFunction(dir string) Addr {
-	target, _ := b.sysfs.Readlink(path.Join(dir, "device")) //nolint:errcheck // a virtual device has none
+	target, _ := b.sysfs.Readlink(path.Join(dir, "device")) // a virtual device has none
 	if addr, err := ParseAddr(path.Base(target)); err == nil {
 		return addr
 	}

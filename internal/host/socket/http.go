@@ -24,6 +24,6 @@ func ServeHTTP(ctx context.Context, l net.Listener, grace time.Duration, server 
 	drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
 	defer cancel()
 	_ = server.Shutdown(drain) // Close cuts off the remaining requests
-	<-served                   //nolint:errcheck // always http.ErrServerClosed
+	<-served                   // always http.ErrServerClosed
 	return nil
 }

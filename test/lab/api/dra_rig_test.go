@@ -182,7 +182,7 @@ func (n *draNode) issue() string {
 // atEnd registers a cleanup that needs a live context.
 func (n *draNode) atEnd(what string, f func(context.Context) error) {
 	n.t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second) //nolint:usetesting // the test's own is over
+		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 		defer cancel()
 		if err := f(ctx); err != nil && !apierrors.IsNotFound(err) {
 			n.t.Errorf("remove %s: %v", what, err)
@@ -225,7 +225,7 @@ networkDriver: {enabled: true, kubeletDir: %[3]s, nriSocket: %[3]s/nri.sock, cdi
 		n.t.Fatal(err)
 	}
 	a.UseKernel(n.kernel)
-	ctx, cancel := context.WithCancel(context.Background()) //nolint:usetesting // the agent must stop before its dependencies
+	ctx, cancel := context.WithCancel(context.Background()) // the agent must stop before its dependencies
 	ended := make(chan error, 1)
 	go func() { ended <- a.Run(ctx) }()
 	var once sync.Once

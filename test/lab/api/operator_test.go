@@ -397,7 +397,7 @@ spec:
   - {name: v2, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}
 `)
 	t.Cleanup(func() {
-		if _, err := lab.Cluster(t).Kubectl(context.Background(), "", "delete", "crd", "ciliumnodes.cilium.io", "--ignore-not-found"); err != nil { //nolint:usetesting // the test's own is over
+		if _, err := lab.Cluster(t).Kubectl(context.Background(), "", "delete", "crd", "ciliumnodes.cilium.io", "--ignore-not-found"); err != nil {
 			t.Error(err)
 		}
 	})

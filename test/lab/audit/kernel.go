@@ -94,8 +94,8 @@ func InNamespace(path string, f func() error) error {
 		return err
 	}
 	defer target.Close()
-	runtime.LockOSThread()         //nolint:forbidigo // the auditor is not linked with internal/host
-	defer runtime.UnlockOSThread() //nolint:forbidigo // as above
+	runtime.LockOSThread() //nolint:forbidigo // the auditor is not linked with internal/host
+	defer runtime.UnlockOSThread()
 	own, err := os.Open("/proc/thread-self/ns/net")
 	if err != nil {
 		return err

@@ -149,7 +149,7 @@ func (s *server) reap(children <-chan os.Signal) {
 				delete(s.pids, name)
 			}
 			s.mu.Unlock()
-			if err == syscall.EINTR { //nolint:errorlint // a bare errno
+			if err == syscall.EINTR { // a bare errno
 				continue
 			}
 			if pid <= 0 {

@@ -25,11 +25,11 @@ func unshareThread(t *testing.T, flags int, do func() error) (leave func()) {
 	ready, end, done := make(chan error), make(chan struct{}), make(chan struct{})
 	var enter func()
 	enter = func() {
-		runtime.LockOSThread() //nolint:forbidigo // the lab is not linked with internal/host
+		runtime.LockOSThread()
 		if unix.Gettid() == unix.Getpid() {
 			go enter() // the main thread defines the process's namespaces, so use another
 			<-done
-			runtime.UnlockOSThread() //nolint:forbidigo // as above
+			runtime.UnlockOSThread()
 			return
 		}
 		defer close(done)

@@ -156,7 +156,7 @@ func run(cmd *exec.Cmd) (ended <-chan error, err error) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	started, result := make(chan error), make(chan error, 1)
 	go func() {
-		runtime.LockOSThread() //nolint:forbidigo // the lab is not linked with internal/host
+		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		err := cmd.Start()
 		started <- err

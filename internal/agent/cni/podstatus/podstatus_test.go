@@ -55,7 +55,7 @@ func (r *rig) restart() {
 }
 
 func (r *rig) run() (stop func()) {
-	ctx, cancel := context.WithCancel(context.Background()) //nolint:usetesting // ended by stop, within the bubble
+	ctx, cancel := context.WithCancel(context.Background()) // ended by stop, within the bubble
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(ctx) }()
 	return func() {

@@ -93,7 +93,7 @@ func (n *node) write(name, text string) {
 
 // start runs a component until the test's end.
 func (n *node) start(run func(context.Context) error) {
-	ctx, cancel := context.WithCancel(context.Background()) //nolint:usetesting // t.Context ends before cleanups
+	ctx, cancel := context.WithCancel(context.Background()) // t.Context ends before cleanups
 	ended := make(chan error, 1)
 	go func() { ended <- run(ctx) }()
 	n.t.Cleanup(func() {

@@ -54,7 +54,7 @@ func newRig(t *testing.T, state string) *rig {
 // start runs the Observer until stop is called or the test ends.
 func (r *rig) start() *rig {
 	r.t.Helper()
-	ctx, cancel := context.WithCancel(context.Background()) //nolint:usetesting // ended by stop, within the test
+	ctx, cancel := context.WithCancel(context.Background()) // ended by stop, within the test
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(ctx) }()
 	r.stop = sync.OnceFunc(func() {

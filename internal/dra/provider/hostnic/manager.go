@@ -194,7 +194,7 @@ func (m *Manager) Inspect(dev device.Device, config v2alpha1.DeviceConfig) (devi
 func (m *Manager) Setup(_ context.Context, dev device.Device, _ v2alpha1.DeviceConfig, _ device.Saved) (device.Device, error) {
 	d, _ := dev.(Device)
 	links, err := m.conf.Kernel.Links(kernel.Namespace{})
-	if now, link, _ := m.usable(d.IfName, links); now.Parent != "" && d.is(link) { //nolint:errcheck // Inspect has checked it
+	if now, link, _ := m.usable(d.IfName, links); now.Parent != "" && d.is(link) { // Inspect has checked it
 		return now, nil
 	}
 	return dev, err
@@ -218,7 +218,7 @@ func (m *Manager) Free(ctx context.Context, dev device.Device, _ v2alpha1.Device
 
 // unplugged reports whether a NIC's parent device is gone, or is now another NIC's.
 func (m *Manager) unplugged(d Device) bool {
-	links, _ := m.conf.Kernel.Links(kernel.Namespace{}) //nolint:errcheck // without links, Free fails and is repeated
+	links, _ := m.conf.Kernel.Links(kernel.Namespace{}) // without links, Free fails and is repeated
 	return m.conf.Kernel.Unplugged(d.Parent) || slices.ContainsFunc(links, func(l kernel.Link) bool { return l.Parent == d.Parent && !d.is(l) })
 }
 

@@ -123,7 +123,7 @@ func (m *Manager) describe(info pci.RDMAInfo) Device {
 		Topology: device.Topology{NUMANode: -1}, portState: info.PortState, verbs: info.Verbs, cm: info.CM,
 	}
 	if f, err := m.kernel.Function(info.PCI); err == nil {
-		pf, _ := m.kernel.Function(f.PF) //nolint:errcheck // only a VF has one
+		pf, _ := m.kernel.Function(f.PF) // only a VF has one
 		d.Driver = f.Driver
 		d.Vendor = f.Vendor
 		d.DeviceID = f.Device
@@ -196,7 +196,7 @@ func (m *Manager) Nodes(device.Device) []string { return nil }
 
 // RDMA implements device.RDMAManager. It omits the umad nodes, through which a pod could manage the fabric.
 func (m *Manager) RDMA(dev device.Device, _ device.Saved) pci.RDMADevice {
-	d, _ := m.current(dev, false) //nolint:errcheck // Health reports it
+	d, _ := m.current(dev, false) // Health reports it
 	// The number of a missing device's node can pass to another device, so a container must fail to start.
 	nodes := []string{nodeDir + cmp.Or(d.verbs, dev.Name()+"-is-missing")}
 	if d.cm {
