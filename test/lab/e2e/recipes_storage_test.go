@@ -48,15 +48,11 @@ func (r *manualRig) giveNodesAMacvlan(subnet string) {
 
 // admitsOnlyListedNamespaces tries both ways from another namespace to a pod on the storage network.
 func (r *manualRig) admitsOnlyListedNamespaces(store netns, address string) {
+	r.refusesOtherNamespaces("san")
 	tenant := *r.rig
 	tenant.ns = lab.Namespace(r.t)
-	tenant.create("joiner", r.ns+"/san")
-	tenant.event("joiner", "allowed-namespaces")
 	tenant.create("plain", "")
 	plain := netns(tenant.pid(tenant.running("plain")))
-	if status := tenant.status(tenant.get("joiner")); len(status) > 0 {
-		r.t.Errorf("a pod of an unlisted namespace has the interfaces %+v, want none", status)
-	}
 	r.closedUntil(datagram{plain, store, address}, "the nodes have an address", func() { r.giveNodesAMacvlan("192.168.80.") })
-	tenant.remove("joiner", "plain")
+	tenant.remove("plain")
 }

@@ -143,6 +143,20 @@ func (r *manualRig) migrationNetworkRecipe() {
 	steps := manual.Section(r.t, "guides/kubevirt.md", "A dedicated migration network").Replace("kubevirt", r.ns)
 	r.pipe(steps.Blocks[0].Text, "kubectl apply --warnings-as-errors -f -")
 	has(r.t, r.run(steps.Blocks[1].Text), networkWorks)
+	r.refusesOtherNamespaces("migration")
+}
+
+// refusesOtherNamespaces checks that a pod of an unlisted namespace cannot join a network.
+func (r *manualRig) refusesOtherNamespaces(network string) {
+	r.t.Helper()
+	tenant := *r.rig
+	tenant.ns = lab.Namespace(r.t)
+	tenant.create("joiner", r.ns+"/"+network)
+	tenant.event("joiner", "allowed-namespaces")
+	if status := tenant.status(tenant.get("joiner")); len(status) > 0 {
+		r.t.Errorf("a pod of an unlisted namespace has the interfaces %+v, want none", status)
+	}
+	tenant.remove("joiner")
 }
 
 // crossesNodes starts the pods near and far on two nodes, and sends a packet that fills the MTU between them.
