@@ -21,7 +21,7 @@ func TestDHCPGuide(t *testing.T) {
 	needs(t, twoNodes)
 	r := &dhcpRig{manualRig: newManualRig(t, "spare"), router: newOutside(t)}
 	r.addLAN(r.router, "eth1", "192.168.1.1")
-	r.serveDHCP()
+	r.serveDHCP("192.168.1.", manual.Code(t, "guides/dhcp.md", "dhcp-host")+manual.Code(t, "guides/dhcp.md", "dhcp-vendorclass"))
 	r.run(installChart + "operator.replicas=1")
 	r.run(manual.Code(t, "guides/dhcp.md", "dhcpDaemon.enabled"))
 	r.pipe(manual.Code(t, "guides/dhcp.md", "kind: NetworkAttachmentDefinition"), "kubectl apply -f -")
@@ -36,12 +36,12 @@ type dhcpRig struct {
 	log    logstest.Buffer // dnsmasq's
 }
 
-// serveDHCP runs dnsmasq with the guide's lines. By default it announces itself as the router.
-func (r *dhcpRig) serveDHCP() {
+// serveDHCP runs dnsmasq for the addresses 100 to 199 of a subnet. By default it announces itself as the router.
+func (r *dhcpRig) serveDHCP(subnet, config string) {
 	ctx, stop := context.WithCancel(r.ctx())
 	cmd := exec.CommandContext(ctx, "nsenter", "--net", "--target", strconv.Itoa(int(r.router)),
-		"dnsmasq", "--no-daemon", "--conf-file=-", "--port=0", "--leasefile-ro", "--no-ping", "--dhcp-range=192.168.1.100,192.168.1.199,12h")
-	cmd.Stdin = strings.NewReader(manual.Code(r.t, "guides/dhcp.md", "dhcp-host") + manual.Code(r.t, "guides/dhcp.md", "dhcp-vendorclass"))
+		"dnsmasq", "--no-daemon", "--conf-file=-", "--port=0", "--leasefile-ro", "--no-ping", fmt.Sprintf("--dhcp-range=%s100,%[1]s199,12h", subnet))
+	cmd.Stdin = strings.NewReader(config)
 	cmd.Stderr = &r.log
 	if err := cmd.Start(); err != nil {
 		r.t.Fatal(err)

@@ -18,6 +18,7 @@ import (
 // admitsOtherRecipes gives KubeVirt the objects that this scenario cannot start.
 func (r *guideRig) admitsOtherRecipes() {
 	const dryRun = "--dry-run=server"
+	r.apply(manual.Code(r.t, "guides/kubevirt.md", "{name: on-lan}"), dryRun)
 	r.apply(manual.Code(r.t, "guides/kubevirt.md", "{name: on-vlan20}"), dryRun)
 	r.apply(manual.Code(r.t, "guides/kubevirt.md", "vlanTrunk"), dryRun)
 	r.apply(manual.Code(r.t, "guides/kubevirt.md", "sriov: {}"), dryRun)
