@@ -94,11 +94,10 @@ func (r *manualRig) addressRecipes() {
 }
 
 func (r *manualRig) linkRecipes() {
-	has(r.t, r.paste(manual.Section(r.t, "guides/pod-networks.md", "Route other subnets through the network")), "172.20.0.0/16 via")
-	has(r.t, r.paste(manual.Section(r.t, "guides/pod-networks.md", "An interface without an address")), ",UP")
-	has(r.t, r.paste(manual.Section(r.t, "guides/pod-networks.md", "Set sysctls, the MTU or a bandwidth limit")), "\n0\n")
-	has(r.t, r.paste(manual.Section(r.t, "guides/pod-networks.md", "Give a pod a whole NIC by passthrough")), "inet 10.18.0.")
-	r.run("kubectl delete pod routed raw tuned whole --now")
+	r.paste(manual.Section(r.t, "guides/pod-networks.md", "Route other subnets through the network"))
+	r.paste(manual.Section(r.t, "guides/pod-networks.md", "An interface without an address"))
+	r.paste(manual.Section(r.t, "guides/pod-networks.md", "Set sysctls, the MTU or a bandwidth limit"))
+	r.paste(manual.Section(r.t, "guides/pod-networks.md", "Give a pod a whole NIC by passthrough"))
 	r.create("links", "routed,raw,tuned,whole", withNetAdmin)
 	pod := r.running("links")
 	r.prints("kubectl exec links -- ip route", "172.20.0.0/16 via 10.16.0.1 dev net1 …\n172.21.0.0/16 via 10.16.0.2 dev net1 …\ndefault via … dev eth0 …")
