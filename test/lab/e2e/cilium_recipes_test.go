@@ -153,14 +153,14 @@ func (r *ciliumRig) lanPodReachesItsNode() {
 	r.fetches("home", "web", "web")
 	r.fetches("web", "host", "host")
 	r.fails("home", "wget -qO- http://host")
-	r.administer(nodeScript(manual.Section(r.t, "guides/prepare-nodes.md", "Give the node a macvlan"), "netplan"))
+	r.administer(nodeScript(manual.Between(r.t, "guides/prepare-nodes.md", "Give the node a macvlan", "Check the result"), "netplan"))
 	r.fetches("home", "host", "host")
 	r.remove("home")
 	r.step("with the node's macvlan, a LAN pod reaches a Service on its own node")
 }
 
 func (r *ciliumRig) vlanPasses() {
-	r.administer(nodeScript(manual.Section(r.t, "guides/prepare-nodes.md", "Add a VLAN link"), "netplan"))
+	r.administer(nodeScript(manual.Between(r.t, "guides/prepare-nodes.md", "Add a VLAN link", "Check the result"), "netplan"))
 	r.pipe(onManagementLAN(firstObject(manual.Section(r.t, "guides/lan.md", "Use a tagged VLAN"))), "kubectl apply -f -")
 	r.startServing("iot", "iot")
 	r.fetches("iot", "far", "far")
@@ -178,7 +178,7 @@ func (r *ciliumRig) bridgeSurvivesRestart() {
 	if out := r.administer("set +e\n" + manual.Code(r.t, "guides/prepare-nodes.md", "bridge fdb show") + "true"); out != "" {
 		r.t.Fatalf("the check before a bridge prints %q, want nothing", out)
 	}
-	recipe := nodeScript(manual.Section(r.t, "guides/prepare-nodes.md", "Create a bridge"), "netplan")
+	recipe := nodeScript(manual.Between(r.t, "guides/prepare-nodes.md", "Create a bridge", "Check the result"), "netplan")
 	r.administer(replaced(r.t, recipe, "dhcp4: true", strings.Join(r.nodeSettings(), "\n      ")))
 	succeeds(r.t, stream.Flows())
 
