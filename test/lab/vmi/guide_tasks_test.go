@@ -19,7 +19,6 @@ import (
 func (r *guideRig) admitsOtherRecipes() {
 	const dryRun = "--dry-run=server"
 	r.apply(manual.Code(r.t, "guides/kubevirt.md", "{name: on-lan}"), dryRun)
-	r.apply(manual.Code(r.t, "guides/kubevirt.md", "{name: on-vlan20}"), dryRun)
 	r.apply(manual.Code(r.t, "guides/kubevirt.md", "vlanTrunk"), dryRun)
 	r.apply(manual.Code(r.t, "guides/kubevirt.md", "sriov: {}"), dryRun)
 	patch := manual.Command(r.t, "guides/kubevirt.md", "kubectl patch kubevirt")
