@@ -35,6 +35,7 @@ spec:
   spec:
     devices:
       # Each NIC is selected by name, because it needs the addresses of its own rail.
+      # With equal requests, the scheduler would also try every order of the NICs on a partly used node.
       requests:
         - name: nic0
           exactly:

@@ -148,6 +148,9 @@ func (r *ciliumRig) defaultRouteKeepsServices() {
 	r.step("with the pod CIDR listed, a default-route pod has DNS and Services")
 }
 
+// lanPodReachesItsNode uses the node's macvlan, because the other remedies do harm. With socketLB.hostNamespaceOnly,
+// the pod loses its node's NodePorts and LoadBalancer addresses. With the nodes in clusterRoutes, other nodes lose
+// the pod's LAN address.
 func (r *ciliumRig) lanPodReachesItsNode() {
 	r.startServing("home", "lan")
 	r.fetches("home", "web", "web")
