@@ -20,7 +20,8 @@ const maxBatch = 16
 // batches splits the attachments into runs of indices whose plugins may run at the same time. types is
 // concurrentPlugins. Order decides which of two routes to one destination wins, so attachments
 // that share a destination are never in one batch. Nor are those that share a network name, under
-// which plugins keep their state.
+// which plugins keep their state. Within a batch, interface indexes can differ from pod to pod, and so can
+// the order of routes from DHCP or router advertisements.
 //
 // The CNI specification forbids parallel calls for one container, so no other type joins a batch:
 // https://github.com/containernetworking/cni/blob/v1.3.1/SPEC.md
