@@ -70,7 +70,7 @@ func TestStuckCleanupIsReportedUntilItEnds(t *testing.T) {
 	}
 	r.awaitOutput(true, "explain pod default/p", "is still being detached from default/lan")
 	r.server.Delete("pods", "default", "p")
-	const warning = "DEL of network default/lan fails or hangs"
+	const warning = "DEL of network default/lan fails or hangs for 1 stopped pod, such as default/p,"
 	r.awaitOutput(false, "doctor --cluster", warning)
 	r.awaitOutput(false, "explain pod default/p", "node n1 has not detached the pod from default/lan;")
 	r.del("p")

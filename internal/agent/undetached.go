@@ -25,8 +25,7 @@ func undetached(all []*recordwatch.Sandbox) map[string][]string {
 		if s.Cleanups == 0 || time.Since(s.FirstCleanup) < stuckAfter {
 			continue
 		}
-		ref := s.Body.Sandbox.Pod() // the record of a pod that Multus attached has no plan that names it
-		pod := ref.Namespace + "/" + ref.Name
+		pod := s.RuntimePod.Namespace + "/" + s.RuntimePod.Name
 		for i := range s.Attachments {
 			a := &s.Attachments[i]
 			// A plugin that rejected the ADD, as for a typo in its NAD, usually rejects the DEL too.
