@@ -75,7 +75,7 @@ func TestDriverComponent(t *testing.T) {
 	}
 }
 
-// The role matches the security page and cannot write other drivers' status entries.
+// The role grants exactly these permissions and cannot write other drivers' status entries.
 func TestDriverRBAC(t *testing.T) {
 	role, _ := driverRole(t)
 	got := map[string][]string{}
@@ -90,8 +90,17 @@ func TestDriverRBAC(t *testing.T) {
 			t.Errorf("rule %+v: its names", rule)
 		}
 	}
-	if d := cmp.Diff(got, pagePermissions(t, withDriver)); d != "" {
-		t.Errorf("RBAC permissions (-granted +the security page):\n%s", d)
+	want := map[string][]string{
+		"resource.k8s.io/resourceclaims":                  {"get", "list"},
+		"resource.k8s.io/resourceclaims/status":           {"patch", "update"},
+		"resource.k8s.io/resourceclaims/driver":           {"associated-node:patch", "associated-node:update"},
+		"resource.k8s.io/resourceslices":                  {"create", "delete", "get", "list", "patch", "update", "watch"},
+		"/nodes":                                          {"get"},
+		"cilium.io/ciliumnetworkdrivernodeconfigs":        {"get", "list", "watch"},
+		"cilium.io/ciliumnetworkdrivernodeconfigs/status": {"patch"},
+	}
+	if d := cmp.Diff(want, got); d != "" {
+		t.Errorf("RBAC permissions (-want +got):\n%s", d)
 	}
 	writable := []string{
 		"resource.k8s.io/resourceslices", "resource.k8s.io/resourceclaims/status", "resource.k8s.io/resourceclaims/driver",

@@ -142,7 +142,7 @@ func TestOperatorObjects(t *testing.T) {
 	}
 }
 
-// The roles match the security page and have no wildcards. Secrets, leases and the webhook are
+// The roles grant exactly these permissions and have no wildcards. Secrets, leases and the webhook are
 // restricted by name.
 func TestOperatorRBAC(t *testing.T) {
 	p, d := loadOperator(t), operator.Defaults()
@@ -168,9 +168,20 @@ func TestOperatorRBAC(t *testing.T) {
 			}
 		}
 	}
-	documented := pagePermissions(t, operatorPart)
-	if diff := cmp.Diff(got, documented); diff != "" {
-		t.Errorf("RBAC permissions (-granted +the security page):\n%s", diff)
+	want := map[string][]string{
+		"/nodes":                {"list", "watch"},
+		"cilium.io/ciliumnodes": {"list", "watch"},
+		"cilium.io/ciliumnetworkdriverclusterconfigs":                  {"list", "watch"},
+		"cilium.io/ciliumnetworkdriverclusterconfigs/status":           {"update"},
+		"cilium.io/ciliumnetworkdrivernodeconfigs":                     {"create", "delete", "list", "patch", "update", "watch"},
+		"events.k8s.io/events":                                         {"create", "patch"},
+		"admissionregistration.k8s.io/validatingwebhookconfigurations": {"get", "update"},
+		"coordination.k8s.io/leases":                                   {"create", "get", "update"},
+		"/secrets":                                                     {"create", "get", "update"},
+		"/events":                                                      {"create", "patch"},
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("RBAC permissions (-want +got):\n%s", diff)
 	}
 }
 

@@ -99,32 +99,12 @@ func TestRoleMatchesCode(t *testing.T) {
 	}
 }
 
-// TestRoleIsDocumented compares the role with the security page.
-func TestRoleIsDocumented(t *testing.T) {
-	if d := cmp.Diff(granted(t), pagePermissions(t, base)); d != "" {
-		t.Errorf("RBAC permissions (-granted +the security page):\n%s", d)
-	}
-}
-
-// pagePermissions parses the RBAC table of a section.
-func pagePermissions(t *testing.T, p part) map[string][]string {
-	t.Helper()
-	listed := map[string][]string{}
-	row := regexp.MustCompile("(?m)^\\| `([a-z/-]+)`(?: of `([a-z0-9.]+)`)? \\| ((?:`[a-z:-]+`(?:, )?)+) \\| [^|]+ \\|$")
-	for _, m := range row.FindAllStringSubmatch(page(t, p), -1) {
-		verbs := strings.Split(strings.ReplaceAll(m[3], "`", ""), ", ")
-		listed[m[2]+"/"+m[1]] = slices.Sorted(slices.Values(verbs))
-	}
-	return listed
-}
-
 // part is a heading of the security page.
 type part string
 
 const (
-	base         part = "Agent"
-	withDriver   part = "With the network driver"
-	operatorPart part = "Operator"
+	base       part = "Agent"
+	withDriver part = "With the network driver"
 )
 
 // page returns one section of the security page.

@@ -1,7 +1,7 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# Additional permissions for the network driver. docs/operations/security.md explains each rule.
+# Additional permissions for the network driver.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -32,6 +32,7 @@ rules:
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get]
+  # Reads the node's configuration.
   - apiGroups: [cilium.io]
     resources: [ciliumnetworkdrivernodeconfigs]
     verbs: [get, list, watch]

@@ -14,9 +14,11 @@ rules:
   - apiGroups: [""]
     resources: [services, pods, nodes]
     verbs: [list, watch]
+  # Checks each address against its network's subnets.
   - apiGroups: [k8s.cni.cncf.io]
     resources: [network-attachment-definitions]
     verbs: [list, watch]
+  # Publishes the endpoints.
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [list, watch, create, update, delete]

@@ -1,7 +1,7 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# The agent's permissions. docs/operations/security.md explains each rule.
+# The agent's permissions.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -19,11 +19,11 @@ metadata:
     app.kubernetes.io/name: weft
     app.kubernetes.io/component: agent
 rules:
-  # The agent selects only the pods on its node, but RBAC cannot express that.
+  # Reads annotations, and other agents' node reports. RBAC cannot limit this to one node.
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch]
-  # Writes the network-status annotation. This subresource cannot change a pod's spec.
+  # Writes network-status, and the node report on the agent's own pod. This subresource cannot change a pod's spec.
   - apiGroups: [""]
     resources: [pods/status]
     verbs: [patch]
@@ -31,6 +31,7 @@ rules:
   - apiGroups: [""]
     resources: [events]
     verbs: [create]
+  # Reads the networks that pods request.
   - apiGroups: [k8s.cni.cncf.io]
     resources: [network-attachment-definitions]
     verbs: [get, list, watch]
@@ -42,6 +43,7 @@ rules:
   - apiGroups: [resource.k8s.io]
     resources: [resourceclaims]
     verbs: [get]
+  # Resolves the IDs of those devices.
   - apiGroups: [resource.k8s.io]
     resources: [resourceslices]
     verbs: [list]
@@ -120,6 +122,7 @@ metadata:
     app.kubernetes.io/name: weft
     app.kubernetes.io/component: agent
 rules:
+  # Reads the policies to enforce.
   - apiGroups: [k8s.cni.cncf.io]
     resources: [multi-networkpolicies]
     verbs: [list, watch]

@@ -1,7 +1,7 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# The operator's permissions. docs/operations/security.md explains each rule.
+# The operator's permissions.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -23,15 +23,19 @@ rules:
   - apiGroups: [""]
     resources: [nodes]
     verbs: [list, watch]
+  # Matches selectors where Cilium runs.
   - apiGroups: [cilium.io]
     resources: [ciliumnodes]
     verbs: [list, watch]
+  # Reads the cluster configurations.
   - apiGroups: [cilium.io]
     resources: [ciliumnetworkdriverclusterconfigs]
     verbs: [list, watch]
+  # Writes their conditions.
   - apiGroups: [cilium.io]
     resources: [ciliumnetworkdriverclusterconfigs/status]
     verbs: [update]
+  # Copies them to the selected nodes.
   - apiGroups: [cilium.io]
     resources: [ciliumnetworkdrivernodeconfigs]
     verbs: [create, delete, list, patch, update, watch]
@@ -74,6 +78,7 @@ rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [create]
+  # Takes and renews the leader's lease.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     resourceNames: [weft-operator]
@@ -82,6 +87,7 @@ rules:
   - apiGroups: [""]
     resources: [secrets]
     verbs: [create]
+  # Loads and renews that certificate.
   - apiGroups: [""]
     resources: [secrets]
     resourceNames: [weft-operator-certificate]

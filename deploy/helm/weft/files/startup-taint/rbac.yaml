@@ -1,7 +1,7 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# RBAC cannot limit a patch to one taint of one node. policy.yaml does.
+# Removes the startup taint. RBAC cannot limit a patch to one taint of one node. policy.yaml does.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
