@@ -44,7 +44,9 @@ func (t *transaction) addSilently(ctx context.Context, a *plan.Attachment, call 
 	return r, cmp.Or(err, resumeErr)
 }
 
-// replaceIPAM runs the IPAM plugin of a plugin that is known to announce, and puts weft-cni in its place.
+// replaceIPAM runs the IPAM plugin of a plugin that is known to announce, and puts weft-cni in its place. An
+// announcement would draw the VM's traffic to the target too early. This covers ovs and sriov with static, host-local
+// or whereabouts, but not dhcp, which needs the link.
 func (t *transaction) replaceIPAM(ctx context.Context, call *delegate.Call) error {
 	if plugin := call.Network.Plugins[0]; !plugin.Traits().Announces || plugin.IPAM == ipam.Type || !facts.IPAM(plugin.IPAM).Configured {
 		return nil

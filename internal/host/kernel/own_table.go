@@ -21,7 +21,8 @@ const (
 )
 
 // addOwnTable copies the link's subnets and routes to its own table. Its packets then take the most specific
-// route of that table and the main table, and the former if they are equal.
+// route of that table and the main table, and the former if they are equal. So a route that the pod learns through
+// BGP still applies. A link's packets are those from its addresses, and from sockets that are bound to it.
 func (n *Netns) addOwnTable(name string, index int, c LinkConfig) error {
 	table := ownTableBase + index
 	routes := c.ownRoutes()
