@@ -67,6 +67,15 @@ func TestOnlyOverlappingRoundsCountAsNoDifference(t *testing.T) {
 	}
 }
 
+func TestChartLabelsOverlappingRoundsWithTheirRange(t *testing.T) {
+	r := row{Unit: "s", Values: map[column]float64{weft: 22, thick: 19}}
+	r = r.withRounds(map[column][]float64{weft: {22, 20, 24}, thick: {19, 21, 18}})
+	const want = ">20 to 24 s</text>"
+	if got := chart([]row{r.charted()}); !strings.Contains(got, want) {
+		t.Errorf("the chart lacks %q:\n%s", want, got)
+	}
+}
+
 func TestOnlyAWholeRunIsPublished(t *testing.T) {
 	for name, c := range map[string]struct {
 		parts            string
@@ -108,18 +117,29 @@ func TestOnlyAWholeRunIsPublished(t *testing.T) {
 	}
 }
 
-func TestPageNamesEachVersionAndLeadsWithChartMainRowsAndMisses(t *testing.T) {
+func TestNewestRelease(t *testing.T) {
+	for changelog, want := range map[string]string{
+		"# Changelog\n\n## 1.2.0\n\n## 1.1.0\n":      "1.2.0",
+		"# Changelog\n\n## Unreleased\n\n## 1.2.0\n": "after 1.2.0",
+	} {
+		if got := newestRelease([]byte(changelog)); got != want {
+			t.Errorf("newestRelease(%q) = %q, want %q", changelog, got, want)
+		}
+	}
+}
+
+func TestPageNamesOneCommitAndLeadsWithChartMainRowsAndMisses(t *testing.T) {
 	dir := t.TempDir()
-	r := report{Parts: map[string]results{
-		"single": {Version: newestRelease([]byte("# Changelog\n\n## 1.2.0\n\n## 1.1.0\n")), Rows: []row{weftRow("<other>", "", 1).limit(0.5)}},
-		"burst":  {Version: newestRelease([]byte("# Changelog\n\n## Unreleased\n\n## 1.2.0\n")), Rows: []row{weftRow("<main>", "", 1).charted()}},
+	r := report{Version: "1.2.0 (commit 0123abcd)", Parts: map[string]results{
+		"single": {Rows: []row{weftRow("<other>", "", 1).limit(0.5)}},
+		"burst":  {Rows: []row{weftRow("<main>", "", 1).charted()}},
 	}}
 	if err := r.save(dir); err != nil {
 		t.Fatal(err)
 	}
 	page, _ := os.ReadFile(filepath.Join(dir, "performance.md"))
-	want := []string{"performance.svg", "Weft 1.2.0 and after 1.2.0,", "<main>", "- <other>", "target: ≤ 0.5", "<other>"}
-	if got := regexp.MustCompile(strings.Join(want, "|")).FindAllString(string(page), -1); !slices.Equal(got, want) {
+	want := []string{"performance.svg", "commit 0123abcd", "<main>", "- <other>", "target: ≤ 0.5", "<other>"}
+	if got := regexp.MustCompile(`commits? [0-9a-f]{7,}|`+strings.Join(want, "|")).FindAllString(string(page), -1); !slices.Equal(got, want) {
 		t.Errorf("the page has %q, want %q", got, want)
 	}
 }

@@ -14,7 +14,7 @@ import (
 func chart(rows []row) string {
 	const (
 		margin, width, height = 16, 420, 106 // of one bar chart
-		label, longest, step  = 90, 230, 17  // of its bars
+		label, longest, step  = 90, 190, 17  // of its bars
 	)
 	rows = slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return !r.Chart })
 	var b strings.Builder
@@ -41,7 +41,7 @@ func chart(rows []row) string {
 			y += step
 			length := int(longest * value / largest)
 			fmt.Fprintf(&b, `<text x="%d" y="%d">%s</text><rect x="%d" y="%d" width="%d" height="12" fill="%s"/><text x="%d" y="%d">%s</text>`+"\n",
-				x, y, who, x+label, y-10, length, color, x+label+length+6, y, r.format(value))
+				x, y, who, x+label, y-10, length, color, x+label+length+6, y, r.valueText(who))
 		}
 	}
 	return b.String() + "</svg>\n"

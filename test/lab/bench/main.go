@@ -199,7 +199,7 @@ func run(ctx context.Context, o options) error {
 // measure runs the selected parts. It publishes the results only if it has those of all parts, so that the page never
 // mixes runs. A missed target is published too.
 func (b *bench) measure(ctx context.Context, host string, all []part) error {
-	r := &report{Host: host, Parts: map[string]results{}}
+	r := &report{Version: b.version, Host: host, Parts: map[string]results{}}
 	var errs []error
 	for _, p := range all {
 		if !slices.Contains(b.parts, p.name) {
@@ -217,7 +217,7 @@ func (b *bench) measure(ctx context.Context, host string, all []part) error {
 			errs = append(errs, fmt.Errorf("part %s failed: %w", p.name, err))
 			continue
 		}
-		r.Parts[p.name] = results{Version: b.version, Load: load, Rows: b.rows, CPU: b.cpu}
+		r.Parts[p.name] = results{Load: load, Rows: b.rows, CPU: b.cpu}
 		if b.check && slices.ContainsFunc(b.rows, row.missed) {
 			errs = append(errs, fmt.Errorf("part %s missed a target", p.name))
 		}

@@ -20,15 +20,15 @@ var pageTemplate string
 
 // report holds the results of all parts. It is stored next to the page, so that the page's text can change without a run.
 type report struct {
-	Host  string             `json:"host"`
-	Parts map[string]results `json:"parts"`
+	Version string             `json:"version"` // of Weft
+	Host    string             `json:"host"`
+	Parts   map[string]results `json:"parts"`
 }
 
 type results struct {
-	Version string           `json:"version"` // of Weft
-	Load    float64          `json:"load"`    // cores in use before the part
-	Rows    []row            `json:"rows"`
-	CPU     map[column]usage `json:"cpu,omitempty"`
+	Load float64          `json:"load"` // cores in use before the part
+	Rows []row            `json:"rows"`
+	CPU  map[column]usage `json:"cpu,omitempty"`
 }
 
 // rewritePage applies the current template to the results in dir.
@@ -59,17 +59,13 @@ func (r *report) save(dir string) error {
 		Missed                                  []string
 	}
 	var rows []row
-	var versions []string
 	for _, p := range parts() {
-		measured, ok := r.Parts[p.name]
-		if ok && !slices.Contains(versions, measured.Version) {
-			versions = append(versions, measured.Version)
-		}
+		measured := r.Parts[p.name]
 		rows = append(rows, measured.Rows...)
 		fields.Load = max(fields.Load, measured.Load)
 	}
 	fields.Host = r.Host
-	fields.Version = strings.Join(versions, " and ")
+	fields.Version = r.Version
 	where := func(keep func(row) bool) []row {
 		return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return !keep(r) })
 	}
