@@ -106,6 +106,9 @@ func documentedUpgrades(t *testing.T) (all []string) {
 			if !strings.Contains(line, " -f ") {
 				all = append(all, line)
 			}
+			if strings.Contains(line, "cni.enabled=false") { // the commands for policies and the taint need CNI
+				all = append(all, "helm upgrade weft $CHART -n kube-system --reuse-values --set agent.config.cni.enabled=true")
+			}
 		}
 	}
 	if len(all) == 0 {
