@@ -152,6 +152,7 @@ func newVFs(t *testing.T, r rule) bench {
 	if len(b.pfs) < 2 {
 		t.Fatalf("the machine has %d PFs: %v", len(b.pfs), all)
 	}
+	b.settle(t)
 	return b
 }
 
@@ -306,13 +307,15 @@ func (b *realBench) late(t *testing.T, pf pci.Addr, n int) func() {
 	return load
 }
 
-// settle waits for the VFs' carrier.
+// settle waits for the PFs' carrier, which returns about a second after a change of the VF count. igb then
+// writes to each VF's mailbox (igb_ping_all_vfs), so a VF that resets at that moment is not told its MAC.
 func (b *realBench) settle(t *testing.T) {
 	t.Helper()
 	for _, pf := range b.pfs {
 		eventually.True(t, "carrier of "+string(pf), func() bool {
-			text, err := os.ReadFile(filepath.Join(sysfs, "class/net", linkOf(t, b, host, pf).Name, "operstate"))
-			return err == nil && strings.TrimSpace(string(text)) == "up"
+			l := linkOf(t, b, host, pf)
+			text, err := os.ReadFile(filepath.Join(sysfs, "class/net", l.Name, "operstate"))
+			return err == nil && l.Running && strings.TrimSpace(string(text)) == "up"
 		})
 	}
 }

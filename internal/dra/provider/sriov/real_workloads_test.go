@@ -48,6 +48,11 @@ func TestRealWorkloads(t *testing.T) {
 		kernel:  machine, dev: fromFunction(newInventory(functions).vfs[pf.Addr][0], pf),
 	}
 	r.dev.KernelIfaceName = r.link(t).Name
+	// igb rejects a rate without carrier, and a VF that resets just as the carrier returns is not told its MAC.
+	eventually.True(t, "the PF's carrier", func() bool {
+		link, err := machine.LinkOf(kernel.Namespace{}, pf.Addr)
+		return err == nil && link.Running
+	})
 	t.Run("MTU", r.mtu)
 	t.Run("adopted MAC", r.adoptedMAC)
 	t.Run("settings", r.settings)
@@ -92,10 +97,6 @@ func (r realVF) settings(t *testing.T) {
 		noError(t, err)
 		return vf
 	}
-	eventually.True(t, "the PF has carrier, without which igb rejects a rate", func() bool {
-		pf, err := r.kernel.LinkOf(kernel.Namespace{}, r.dev.pf)
-		return err == nil && pf.Running
-	})
 	for config, supported := range map[v2alpha1.DeviceConfig]bool{
 		{Trust: v2alpha1.On}: true, {SpoofCheck: v2alpha1.Off}: true, {VLAN: 5, VLANQoS: 3}: true, {MaxTxRate: 100}: true,
 		{VLAN: 5, VLANProto: v2alpha1.VLANProto8021AD}: false, {LinkState: "disable"}: false, {MinTxRate: 10, MaxTxRate: 100}: false,
