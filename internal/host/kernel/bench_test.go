@@ -10,7 +10,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/vishvananda/netlink"
@@ -96,8 +95,6 @@ func (b *fakeBench) late(t *testing.T, pf pci.Addr, n int) func() {
 	}
 }
 
-func (*fakeBench) settle(*testing.T) {}
-
 // realBench runs rules on the running kernel, with virtual links or the lab VM's VFs.
 type realBench struct {
 	*kernel.Host
@@ -152,7 +149,7 @@ func newVFs(t *testing.T, r rule) bench {
 	if len(b.pfs) < 2 {
 		t.Fatalf("the machine has %d PFs: %v", len(b.pfs), all)
 	}
-	b.settle(t)
+	b.awaitCarrier(t)
 	return b
 }
 
@@ -307,15 +304,11 @@ func (b *realBench) late(t *testing.T, pf pci.Addr, n int) func() {
 	return load
 }
 
-// settle waits for the PFs' carrier, which returns about a second after a change of the VF count. igb then
+// awaitCarrier waits for the PFs' carrier, which returns about a second after a change of the VF count. igb then
 // writes to each VF's mailbox (igb_ping_all_vfs), so a VF that resets at that moment is not told its MAC.
-func (b *realBench) settle(t *testing.T) {
+func (b *realBench) awaitCarrier(t *testing.T) {
 	t.Helper()
 	for _, pf := range b.pfs {
-		eventually.True(t, "carrier of "+string(pf), func() bool {
-			l := linkOf(t, b, host, pf)
-			text, err := os.ReadFile(filepath.Join(sysfs, "class/net", l.Name, "operstate"))
-			return err == nil && l.Running && strings.TrimSpace(string(text)) == "up"
-		})
+		eventually.True(t, "carrier of "+string(pf), func() bool { return linkOf(t, b, host, pf).Running })
 	}
 }

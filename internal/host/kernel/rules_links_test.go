@@ -293,7 +293,6 @@ func namespaceRules() []rule {
 			before, err := b.Links(host)
 			must(t, err)
 			b.destroy(t, pod)
-			b.settle(t)
 			after, err := b.Links(host)
 			must(t, err)
 			if len(after) != len(before) {

@@ -96,8 +96,6 @@ type bench interface {
 	unbind(t *testing.T, addr pci.Addr)
 	// late creates VFs whose links appear when the result is called.
 	late(t *testing.T, pf pci.Addr, n int) (appear func())
-	// settle waits until no new link is to be expected.
-	settle(t *testing.T)
 }
 
 func rules() []rule {
