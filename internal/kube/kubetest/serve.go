@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -76,6 +75,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	s.changed = make(chan struct{})
 	allowed := s.tokens == nil || slices.Contains(s.tokens, strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "))
 	ok = ok && !s.withheld[req.Resource]
+	refusesStream := s.unstreamed && r.URL.Query().Has("sendInitialEvents")
 	w = paddingWriter{w, s.padding}
 	s.mu.Unlock()
 
@@ -87,6 +87,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case !allowed:
 		code, answer = statusObject(http.StatusUnauthorized, "Unauthorized")
+	case ok && refusesStream:
+		code, answer = statusObject(http.StatusUnprocessableEntity, "sendInitialEvents is forbidden")
 	case ok && req.Verb == "watch":
 		s.watch(w, r, req)
 		return
@@ -116,7 +118,7 @@ func (s *Server) handle(req Request, r *http.Request) (int, any) {
 	o, exists := s.objects[k]
 	switch {
 	case req.Verb == "list":
-		return http.StatusOK, s.list(req, r)
+		return s.list(req, r.URL.Query())
 	case req.Verb == "create":
 		return s.create(req)
 	case !exists:
@@ -135,55 +137,6 @@ func (s *Server) handle(req Request, r *http.Request) (int, any) {
 		return s.apply(req, o)
 	}
 	return statusObject(http.StatusMethodNotAllowed, "verb is not served")
-}
-
-func (s *Server) list(req Request, r *http.Request) any {
-	items := []any{}
-	for _, o := range s.selectedObjects(req, r.URL.Query()) {
-		items = append(items, o)
-	}
-	return map[string]any{
-		"apiVersion": apiVersion(req.Resource), "kind": kind(req.Resource) + "List",
-		"metadata": map[string]any{"resourceVersion": strconv.Itoa(s.version)}, "items": items,
-	}
-}
-
-// selectedObjects are the objects that a list or a watch asks for, by namespace and name.
-// The lock is held.
-func (s *Server) selectedObjects(req Request, q url.Values) []map[string]any {
-	var keys []key
-	fields, labels := q.Get("fieldSelector"), q.Get("labelSelector")
-	for k, o := range s.objects {
-		if k.resource == req.Resource && (req.Namespace == "" || k.namespace == req.Namespace) && selected(o, fields) && labelled(o, labels) {
-			keys = append(keys, k)
-		}
-	}
-	slices.SortFunc(keys, func(a, b key) int { return strings.Compare(a.namespace+"/"+a.name, b.namespace+"/"+b.name) })
-	var all []map[string]any
-	for _, k := range keys {
-		all = append(all, s.objects[k])
-	}
-	return all
-}
-
-// selected matches a field selector of the form a.b=c,d.e!=f.
-func selected(o map[string]any, selector string) bool {
-	if selector == "" {
-		return true
-	}
-	for pair := range strings.SplitSeq(selector, ",") {
-		path, want, _ := strings.Cut(pair, "=")
-		path, negated := strings.CutSuffix(path, "!")
-		var at any = o
-		for name := range strings.SplitSeq(path, ".") {
-			m, _ := at.(map[string]any)
-			at = m[name]
-		}
-		if got, _ := at.(string); (got == want) == negated {
-			return false
-		}
-	}
-	return true
 }
 
 func (s *Server) create(req Request) (int, any) {
@@ -271,7 +224,7 @@ func (s *Server) replace(req Request, o, changed map[string]any) (int, any) {
 func statusObject(code int, message string) (int, any) {
 	reasons := map[int]string{
 		400: "BadRequest", 401: "Unauthorized", 403: "Forbidden", 404: "NotFound", 405: "MethodNotAllowed",
-		409: "Conflict", 422: "Invalid", 429: "TooManyRequests", 500: "InternalError", 503: "ServiceUnavailable", 504: "Timeout",
+		409: "Conflict", 410: "Expired", 422: "Invalid", 429: "TooManyRequests", 500: "InternalError", 503: "ServiceUnavailable", 504: "Timeout",
 	}
 	if code == http.StatusConflict && strings.HasSuffix(message, "already exists") {
 		reasons[code] = "AlreadyExists"
@@ -285,16 +238,4 @@ func write(w http.ResponseWriter, code int, o any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
 	_ = json.NewEncoder(w).Encode(o)
-}
-
-// labelled matches a label selector of the form a=b,c=d. A key alone must exist.
-func labelled(o map[string]any, selector string) bool {
-	meta, _ := o["metadata"].(map[string]any)
-	labels, _ := meta["labels"].(map[string]any)
-	for pair := range strings.SplitSeq(selector, ",") {
-		if key, want, ok := strings.Cut(pair, "="); ok && labels[key] != want || key != "" && labels[key] == nil {
-			return false
-		}
-	}
-	return true
 }

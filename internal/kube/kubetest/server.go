@@ -4,8 +4,8 @@
 // Package kubetest is an in-memory Kubernetes API server on loopback, with fault injection.
 //
 // It serves get, list, watch, create, update, JSON patch and delete for any namespaced resource and
-// for the network driver's cluster-scoped ones. It supports UIDs, resourceVersions, field selectors,
-// the status subresource, streamed lists, compaction, bearer tokens, TLS and client certificates. It
+// for the network driver's cluster-scoped ones. It supports UIDs, resourceVersions, selectors, the status
+// subresource, paged and streamed lists, compaction, bearer tokens, TLS and client certificates. It
 // speaks only JSON and records every request. Updates are atomic.
 package kubetest
 
@@ -46,6 +46,9 @@ type Server struct {
 	watches   map[string]int  // open ones, by resource
 	withheld  map[string]bool // resources that are not served
 	padding   []byte          // replaces paddingMark in responses
+
+	remainders []remainder // of paged lists
+	unstreamed bool
 }
 
 // key identifies an object.

@@ -1,0 +1,117 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package kubetest
+
+import (
+	"errors"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/labels"
+)
+
+// A page is the response to a list request.
+type page struct {
+	metav1.TypeMeta
+
+	Metadata metav1.ListMeta  `json:"metadata"`
+	Items    []map[string]any `json:"items"`
+}
+
+// A remainder is what a list has left to send, as it was at the first page. Its continue token is its index in
+// Server.remainders.
+type remainder struct {
+	version int
+	items   []map[string]any
+}
+
+// StreamLists sets whether a watch can begin with a list. Kubernetes 1.33 refuses that by default.
+func (s *Server) StreamLists(stream bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.unstreamed = !stream
+}
+
+// list returns one page. The lock is held.
+func (s *Server) list(req Request, query url.Values) (int, any) {
+	left := remainder{version: s.version}
+	if token, err := strconv.Atoi(query.Get("continue")); err == nil {
+		left = s.remainders[token]
+	} else {
+		left.items = s.selectedObjects(req, s.parseSelector(query))
+	}
+	if left.version < s.forgotten {
+		return statusObject(http.StatusGone, "the continue token is too old")
+	}
+
+	p := page{
+		TypeMeta: metav1.TypeMeta{APIVersion: apiVersion(req.Resource), Kind: kind(req.Resource) + "List"},
+		Metadata: metav1.ListMeta{ResourceVersion: strconv.Itoa(left.version)},
+		Items:    left.items,
+	}
+	limit, _ := strconv.Atoi(query.Get("limit"))     // 0 if there is none
+	fromCache := query.Get("resourceVersion") == "0" // the API server then ignores the limit
+	if limit > 0 && limit < len(left.items) && !fromCache {
+		p.Items = left.items[:limit]
+		p.Metadata.Continue = strconv.Itoa(len(s.remainders))
+		s.remainders = append(s.remainders, remainder{left.version, left.items[limit:]})
+	}
+	return http.StatusOK, p
+}
+
+// selectedObjects returns the objects that a list or a watch asks for, in the order of their keys in etcd.
+// The lock is held.
+func (s *Server) selectedObjects(req Request, by selector) []map[string]any {
+	found := map[string]map[string]any{}
+	for k, o := range s.objects {
+		if req.covers(k) && by.matches(o) {
+			found[k.namespace+"/"+k.name] = o
+		}
+	}
+
+	all := make([]map[string]any, 0, len(found))
+	for _, name := range slices.Sorted(maps.Keys(found)) {
+		all = append(all, found[name])
+	}
+	return all
+}
+
+func (r Request) covers(k key) bool {
+	return k.resource == r.Resource && (r.Namespace == "" || k.namespace == r.Namespace)
+}
+
+// A selector holds the label and field selectors of a request.
+type selector struct {
+	labels labels.Selector
+	fields fields.Selector
+}
+
+func (s *Server) parseSelector(query url.Values) selector {
+	byLabel, errLabel := labels.Parse(query.Get("labelSelector"))
+	byField, errField := fields.ParseSelector(query.Get("fieldSelector"))
+	if err := errors.Join(errLabel, errField); err != nil {
+		s.tb.Errorf("invalid selector in %v: %v", query, err)
+		return selector{labels.Nothing(), fields.Nothing()}
+	}
+	return selector{byLabel, byField}
+}
+
+// matches is false for a nil object.
+func (s selector) matches(o map[string]any) bool {
+	values := fields.Set{}
+	for _, r := range s.fields.Requirements() {
+		values[r.Field], _, _ = unstructured.NestedString(o, strings.Split(r.Field, ".")...) // a missing field is empty
+	}
+	if o == nil || !s.fields.Matches(values) {
+		return false
+	}
+	return s.labels.Empty() || s.labels.Matches(labels.Set((&unstructured.Unstructured{Object: o}).GetLabels()))
+}
