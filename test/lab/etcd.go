@@ -26,8 +26,6 @@ func (cp *ControlPlane) Store(ctx context.Context, objects []Stored) error {
 	type operation struct {
 		Put Stored `json:"requestPut"`
 	}
-	transport := &http.Transport{DialContext: cp.box.DialContext}
-	defer transport.CloseIdleConnections()
 	for chunk := range slices.Chunk(objects, maxOperations) {
 		var txn struct {
 			Success []operation `json:"success"`
@@ -35,23 +33,41 @@ func (cp *ControlPlane) Store(ctx context.Context, objects []Stored) error {
 		for _, object := range chunk {
 			txn.Success = append(txn.Success, operation{object})
 		}
-		body, err := json.Marshal(txn)
-		if err != nil {
+		if err := cp.callEtcd(ctx, "txn", txn); err != nil {
 			return err
 		}
-		request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://127.0.0.1:2379/v3/kv/txn", bytes.NewReader(body))
-		if err != nil {
-			return err
-		}
-		response, err := transport.RoundTrip(request)
-		if err != nil {
-			return fmt.Errorf("write to etcd: %w", err)
-		}
-		answer, _ := io.ReadAll(response.Body)
-		response.Body.Close()
-		if response.StatusCode != http.StatusOK {
-			return fmt.Errorf("write to etcd: %s: %s", response.Status, answer)
-		}
+	}
+	return nil
+}
+
+// Compact discards etcd's history before a resource version, as the API server does every five minutes.
+func (cp *ControlPlane) Compact(ctx context.Context, version string) error {
+	return cp.callEtcd(ctx, "compaction", struct {
+		Revision string `json:"revision"`
+	}{version})
+}
+
+// callEtcd sends a request to a method of etcd's key-value service.
+func (cp *ControlPlane) callEtcd(ctx context.Context, method string, message any) error {
+	body, err := json.Marshal(message)
+	if err != nil {
+		return err
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://127.0.0.1:2379/v3/kv/"+method, bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+
+	transport := &http.Transport{DialContext: cp.box.DialContext}
+	defer transport.CloseIdleConnections()
+	response, err := transport.RoundTrip(request)
+	if err != nil {
+		return fmt.Errorf("write to etcd: %w", err)
+	}
+	defer response.Body.Close()
+
+	if answer, _ := io.ReadAll(response.Body); response.StatusCode != http.StatusOK {
+		return fmt.Errorf("write to etcd: %s: %s", response.Status, answer)
 	}
 	return nil
 }
