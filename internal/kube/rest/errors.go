@@ -97,6 +97,11 @@ func NotFound(err error) bool {
 	return ok && e.Status != nil && e.Status.Code == http.StatusNotFound && e.Status.Reason == "NotFound"
 }
 
+// Unavailable reports whether the client lacks the permission for what it asked for, or the cluster does not have it.
+func Unavailable(err error) bool {
+	return Code(err) == http.StatusForbidden || Code(err) == http.StatusNotFound
+}
+
 // Class tells the caller of a failed request whether to retry it, read the object again or give up.
 type Class int
 
