@@ -40,7 +40,8 @@ Flags:
                            (POD_NAMESPACE, else kube-system)
   --metrics-address ADDR   serve /metrics, /healthz and /readyz here; "" disables them (:9479)
   --pprof                  also serve /debug/pprof
-  --api-rate N             API requests per second; the burst is twice that (100)
+  --api-rate N             API requests per second, except lists, watches and IPAM;
+                           the burst is twice that (100)
   --leader-election=BOOL   set to false only with a single replica (true)
   --lease TIME             leader election lease duration (15s)
   --look TIME              interval between checks of CiliumNodes and address leases (30s)

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// The operator is exempt because it uses controller-runtime.
+// The operator is exempt because it writes through controller-runtime.
 func TestOnePackageConnectsAndOneWatches(t *testing.T) {
 	constructors := []string{"NewForConfig", "RESTClientFor", "RESTClientForConfigAndClient", "UnversionedRESTClientFor", "HTTPClientFor", "TransportFor"}
 	for _, p := range packages(t) {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 	clientrest "k8s.io/client-go/rest"
 
 	"github.com/weftnet/weft/internal/eventually"
@@ -93,5 +94,42 @@ func TestFailedPageNeverEndsAList(t *testing.T) {
 				t.Errorf("the synced cache has %d pods, want 3", got)
 			}
 		})
+	}
+}
+
+func TestThrottledPageKeepsTheEarlierOnes(t *testing.T) {
+	server, c := pagedPods(t)
+	server.Inject(kubetest.Fault{Verb: "list", Skip: 2, Times: 1, Status: http.StatusTooManyRequests, RetryAfter: 1})
+
+	go c.Run(t.Context())
+	eventually.NoError(t, "the first list", c.SyncError)
+
+	if got := server.Count("list", "pods"); got != 4 {
+		t.Errorf("the list took %d requests, want 4: three pages and one retry", got)
+	}
+}
+
+func TestSecondListReusesRowsAndSwapsIndexesAtOnce(t *testing.T) {
+	server, c := pagedPods(t)
+	everything := Index[string]{Name: "all", Keys: func(*string) []string { return []string{""} }}
+	c.AddIndex(everything)
+	c.store.cfg.Changed = func(name types.NamespacedName, _, _ *string) {
+		if got := len(c.Find(everything, "")); got != 3 {
+			t.Errorf("at the change of %s, the index has %d rows, want 3", name, got)
+		}
+	}
+	go c.Run(t.Context())
+	eventually.True(t, "the watch", func() bool { return server.Watches("pods") == 1 })
+	first := c.Get("default", "a")
+
+	server.Inject(kubetest.Fault{Verb: "list", Times: 1, Before: func() {
+		server.Delete("pods", "default", "c")
+		server.Apply("{kind: Pod, metadata: {name: d}}")
+	}})
+	server.Compact()
+	eventually.True(t, "the second list", func() bool { return c.Get("default", "d") != nil })
+
+	if c.Get("default", "a") != first {
+		t.Error("the unchanged pod has a new row, want that of the first list")
 	}
 }

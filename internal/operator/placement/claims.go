@@ -4,49 +4,32 @@
 package placement
 
 import (
-	"context"
-	"maps"
-	"net/http"
-	"sync"
-	"time"
+	"cmp"
+	"errors"
+	"slices"
 
-	"github.com/weftnet/weft/internal/cni/devices"
-	"github.com/weftnet/weft/internal/kube/rest"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/weftnet/weft/internal/operator/cache"
 )
 
-const (
-	claimableLifetime = time.Minute
-	claimableTimeout  = 2 * time.Second // within the webhook's timeout
-)
+var byResource = cache.Index[cache.Offer]{Name: "resource", Keys: func(o *cache.Offer) []string { return o.Resources }}
 
-// claimableResources holds the resource names of the devices that DRA drivers offer to NADs.
-type claimableResources struct {
-	mu     sync.Mutex
-	names  map[string]bool
-	listed time.Time
+// SyncError keeps the replica unready until it has its initial lists. Only pods with claims need the ResourceSlices,
+// so it does not wait for them once the server has refused their list.
+func (c *Controller) SyncError() error {
+	if c.offers.Loading() {
+		return cmp.Or(c.Subscription.SyncError(), errors.New("waiting for the initial list of ResourceSlices"))
+	}
+	return c.Subscription.SyncError()
 }
 
-// has reports whether a claim can provide a resource. If the list fails, it answers from what it has seen.
-func (r *claimableResources) has(ctx context.Context, cfg Config, name string) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if time.Since(r.listed) < claimableLifetime {
-		return r.names[name]
+// findProviders notes whether a DRA driver and a device plugin offer a network's resource.
+func (c *Controller) findProviders(n *network, nodes []*cache.Node) {
+	name := n.resourceName()
+	n.advertised = slices.ContainsFunc(nodes, func(node *cache.Node) bool { return slices.Contains(node.Resources, corev1.ResourceName(name)) })
+	n.claimable = len(c.offers.Find(byResource, name)) > 0
+	if n.advertised {
+		n.errOffers = c.offers.ListError()
 	}
-	ctx, cancel := context.WithTimeout(ctx, claimableTimeout)
-	defer cancel()
-	names := map[string]bool{}
-	_, err := rest.Each(ctx, cfg.API, rest.Query{Resource: rest.ResourceSlices()}, func(slice devices.Slice) {
-		for _, d := range slice.Spec.Devices {
-			if value := d.Attributes[devices.ResourceNameAttribute].String; value != nil {
-				names[*value] = true
-			}
-		}
-	})
-	if err != nil && rest.Code(err) != http.StatusNotFound { // Kubernetes before 1.34
-		cfg.Log.WarnContext(ctx, "cannot list all ResourceSlices; a pod may get a device request although its claim provides the device", "error", err)
-		maps.Copy(names, r.names)
-	}
-	r.names, r.listed = names, time.Now()
-	return names[name]
 }

@@ -25,7 +25,7 @@ rules:
   # Finds the devices that a claim can provide.
   - apiGroups: [resource.k8s.io]
     resources: [resourceslices]
-    verbs: [list]
+    verbs: [list, watch]
   # Sets the webhook's caBundle.
   - apiGroups: [admissionregistration.k8s.io]
     resources: [mutatingwebhookconfigurations]
