@@ -26,15 +26,17 @@ func (m *claimMemory) Claim(_ context.Context, namespace, name string) (Claim, e
 	return Claim{}, ErrMissing
 }
 
-func (m *claimMemory) Claims(_ context.Context, namespace string) ([]Claim, error) {
-	var claims []Claim
+func (m *claimMemory) Claims(_ context.Context, workload Reference) ([]Claim, error) {
+	return slices.DeleteFunc(m.allClaims(), func(c Claim) bool { return c.Namespace != workload.Namespace || !c.namedAfter(workload.Name) }), nil
+}
+
+func (m *claimMemory) allClaims() (claims []Claim) {
 	for _, key := range slices.Sorted(maps.Keys(m.claims)) {
-		if c := m.claims[key]; namespace == "" || c.Namespace == namespace {
-			c.Status.IPs = slices.Clone(c.Status.IPs)
-			claims = append(claims, c)
-		}
+		c := m.claims[key]
+		c.Status.IPs = slices.Clone(c.Status.IPs)
+		claims = append(claims, c)
 	}
-	return claims, nil
+	return claims
 }
 
 func (m *claimMemory) CreateClaim(_ context.Context, c Claim) (Claim, error) {

@@ -68,8 +68,8 @@ func (k *claimKeeper) unblock(ctx context.Context, asg *assignment, cause error)
 	if !kept && !isFull {
 		return cause
 	}
-	if joined := k.joinOwn(ctx, asg); joined {
-		return nil
+	if joined, err := k.joinOwn(ctx, asg); joined || err != nil {
+		return err
 	}
 	var candidates []*Lease
 	if kept {

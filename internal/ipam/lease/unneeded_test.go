@@ -137,3 +137,21 @@ func TestUnneededAddressOfAnotherSpaceIsNotWanted(t *testing.T) {
 		t.Errorf("%d leases are wanted, want none", n)
 	}
 }
+
+func TestPodWhoseClaimsAreUnknownAsksForNoOtherAddress(t *testing.T) {
+	w := newScene(t)
+	w.idleClaims()
+	w.markUnneeded()
+	w.script = func(verb string) fault {
+		if verb == "list claims" {
+			return loseRequest
+		}
+		return noFault
+	}
+
+	w.addWants(errNoAnswer, w.b, w.replica("web-1"), pair)
+
+	if n := len(w.wanted()); n > 0 {
+		t.Errorf("%d leases are wanted, want none", n)
+	}
+}

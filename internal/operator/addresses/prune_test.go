@@ -6,6 +6,7 @@ package addresses
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"log/slog"
 	"net/netip"
 	"slices"
@@ -27,24 +28,28 @@ import (
 type claimCluster struct {
 	*lease.Memory
 
-	pod   *corev1.Pod
-	reads int
+	pod     *corev1.Pod
+	reads   int
+	errList error
 }
 
 func (*claimCluster) UpdateClaim(context.Context, lease.Claim) error { return nil }
 
 func (c *claimCluster) Find(_ context.Context, q rest.Query) ([]rest.Object, error) {
 	c.reads++
+	if q.Fields == "" && !q.MetadataOnly {
+		return nil, errors.New("the query loads every launcher of the namespace")
+	}
 	if c.pod == nil || q.Fields != "metadata.name=db-0" && q.Labels != "kubevirt.io=virt-launcher" {
 		return nil, nil
 	}
 	raw, err := json.Marshal(c.pod)
-	return []rest.Object{{Raw: raw}}, err
+	return []rest.Object{{Raw: raw}}, errors.Join(err, c.errList)
 }
 
 func podWith(phase corev1.PodPhase, networks, status string) *corev1.Pod {
 	return &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{plan.NetworksAnnotation: networks, plan.StatusAnnotation: status}},
+		ObjectMeta: metav1.ObjectMeta{Name: "db-0", Annotations: map[string]string{plan.NetworksAnnotation: networks, plan.StatusAnnotation: status}},
 		Status:     corev1.PodStatus{Phase: phase},
 	}
 }
@@ -128,7 +133,7 @@ func (r *pruneRig) keeps(d time.Duration, want string) {
 		}
 		networks = append(networks, lease.ParseNetwork("ns/apart", `{"type":"macvlan","ipam":{"type":"weft-ipam","network_name":"apart",`+sticky+`}}`))
 		awaited := awaitedLeases(r.claims, lease.NewClaimIndex(leases, networks))
-		if err := r.pruner.prune(r.t.Context(), leasesByClaim(leases), r.claims, indexNetworks(networks), awaited); err != nil {
+		if err := r.pruner.prune(r.t.Context(), leasesByClaim(leases), r.claims, indexNetworks(networks), awaited); err != nil && !errors.Is(err, r.errList) {
 			r.t.Fatal(err)
 		}
 	}
@@ -288,5 +293,18 @@ func TestOnlyAWantedAddressThatIsStillUnneededGoesSooner(t *testing.T) {
 		r.keeps(look, "10.0.0.9 10.0.0.7")
 		r.pod = elsewhere
 		r.keeps(20*time.Minute, "10.0.0.9 10.0.0.7") // the old request has lapsed
+	})
+}
+
+func TestFailedListOfLaunchersReleasesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newPruneRig(t, sticky, "10.0.0.9", "VirtualMachine")
+		r.pod = elsewhere
+
+		r.errList = errors.New("the second page has expired")
+		r.keeps(3*time.Hour, "10.0.0.9")
+
+		r.errList = nil
+		r.keeps(3*time.Hour, "")
 	})
 }
