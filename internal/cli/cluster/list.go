@@ -7,6 +7,8 @@ import (
 	"context"
 	"net/http"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
@@ -27,4 +29,17 @@ func (s Selection) List(ctx context.Context, resource rest.Resource, namespace s
 		q.Labels, q.Fields = s.Query.Labels, s.Query.Fields
 	}
 	return s.API.Find(ctx, q)
+}
+
+// Nodes returns the nodes that match q, without their images and managed fields, which are most of their size.
+func Nodes(ctx context.Context, api rest.Finder, q rest.Query) (nodes []corev1.Node, _ error) {
+	q.Resource = rest.Nodes()
+	err := rest.Visit(ctx, api, q, func(node corev1.Node) {
+		node.ManagedFields, node.Status.Images = nil, nil
+		nodes = append(nodes, node)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return nodes, nil
 }

@@ -40,15 +40,21 @@ func ExplainNode(ctx context.Context, name string, agent *debug.NodeAnswer, api 
 		c.Skip("the Node object and its pods (no kubeconfig)")
 		return c
 	}
-	c.nodeObject(ctx, name, api)
-	c.nodePods(ctx, name, api)
+
+	pods, err := rest.List[corev1.Pod](ctx, api, rest.Query{Resource: rest.Pods(), Fields: "spec.nodeName=" + name})
+	c.nodeObject(ctx, name, api, pods)
+	if err != nil {
+		c.Skip("the node's pods: %v", err)
+	} else {
+		c.nodePods(ctx, name, api, pods)
+	}
 	c.nodeConfig(ctx, name, api)
 	c.Skip("the node's files: configurations, plugins, records (weft doctor on that node)")
 	return c
 }
 
 // nodeObject checks the node's conditions.
-func (r *Report) nodeObject(ctx context.Context, name string, api *rest.Client) {
+func (r *Report) nodeObject(ctx context.Context, name string, api *rest.Client, pods []corev1.Pod) {
 	var node corev1.Node
 	objects, err := api.Find(ctx, rest.Query{Resource: rest.Nodes(), Fields: "metadata.name=" + name})
 	if len(objects) > 0 {
@@ -67,34 +73,33 @@ func (r *Report) nodeObject(ctx context.Context, name string, api *rest.Client) 
 		r.Add(ResultWarn, checks.Node, "the kubelet has not reported a status yet", "")
 	default:
 		r.OK(checks.Node, "is ready")
-		if pod, ok := r.blockedPods(ctx, api, "spec.nodeName="+name)[name]; ok {
+		var onNode sandboxes
+		for i := range pods {
+			onNode.add(&pods[i])
+		}
+		if pod, ok := r.blockedPods(ctx, api, onNode)[name]; ok {
 			r.addBlocked(checks.Node, name, pod, explain.WeftCNIRemedy(ctx, api, name, &node))
 		}
 	}
 }
 
 // nodePods checks the node's agent pod and the network status of its other pods.
-func (r *Report) nodePods(ctx context.Context, name string, api *rest.Client) {
-	objects, err := api.Find(ctx, rest.Query{Resource: rest.Pods(), Fields: "spec.nodeName=" + name})
-	if err != nil {
-		r.Skip("the node's pods: %v", err)
-		return
-	}
+func (r *Report) nodePods(ctx context.Context, name string, api *rest.Client, pods []corev1.Pod) {
 	var agent *cluster.Agent
 	pulling := explain.Pulling(ctx, api)
 	requesting := 0
-	for _, o := range objects {
-		var pod corev1.Pod
-		if json.Unmarshal(o.Raw, &pod) != nil || facts.Finished(pod.Status.Phase) {
+	for _, pod := range pods {
+		if facts.Finished(pod.Status.Phase) {
 			continue
 		}
 		if pod.Labels["app.kubernetes.io/name"] == "weft" && pod.Labels["app.kubernetes.io/component"] == "agent" && !agent.Ready() {
 			agent = &cluster.Agent{Pod: pod, Report: nodereport.Parse(pod.Annotations)}
 		}
-		if cluster.NeedsNoNetworks(o) {
+		if !cluster.NeedsNetworks(&pod) {
 			continue
 		}
 		requesting++
+		o := cluster.ObjectOf(&pod)
 		p := get.ParsePod(o)
 		if starting := p.Stale && pulling(o); !p.Complete && !starting {
 			full := p.Namespace + "/" + p.Name
@@ -103,7 +108,7 @@ func (r *Report) nodePods(ctx context.Context, name string, api *rest.Client) {
 	}
 	r.agentPod(agent)
 	r.checkDownLinks(name, agent)
-	r.Info(checks.Pods, "%d of %s request secondary networks", requesting, output.Count(len(objects), "pod"))
+	r.Info(checks.Pods, "%d of %s request secondary networks", requesting, output.Count(len(pods), "pod"))
 }
 
 func (r *Report) agentPod(agent *cluster.Agent) {

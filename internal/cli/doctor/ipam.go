@@ -52,7 +52,7 @@ func (d *ClusterDoctor) checkLeases(ctx context.Context, list *get.AddressList) 
 		d.Skip("leases of the pods' addresses: %v", err)
 	}
 	pods := map[string][]string{} // by network
-	for _, a := range unleased {
+	for _, a := range d.stillInUse(ctx, unleased) {
 		pods[a.Network] = append(pods[a.Network], a.Namespace+"/"+a.Name+" ("+a.IP+")")
 	}
 	for _, network := range slices.Sorted(maps.Keys(pods)) {
@@ -60,6 +60,16 @@ func (d *ClusterDoctor) checkLeases(ctx context.Context, list *get.AddressList) 
 			"other pods can get the addresses of "+output.Some(pods[network])+", which are not leased to them",
 			"a running agent recreates a lost lease within seconds; if this lasts, recreate these pods")
 	}
+}
+
+// stillInUse omits the addresses whose pods have ended since they were listed, which in a large cluster is long
+// before the leases are. It reads a network's pods only until one confirms the warning.
+func (d *ClusterDoctor) stillInUse(ctx context.Context, addresses []get.Address) []get.Address {
+	confirmed := map[string]bool{}
+	return slices.DeleteFunc(addresses, func(a get.Address) bool {
+		confirmed[a.Network] = confirmed[a.Network] || !a.PodEnded(ctx, d.api)
+		return !confirmed[a.Network]
+	})
 }
 
 func (d *ClusterDoctor) checkIPAMEnabled(networks []string) {

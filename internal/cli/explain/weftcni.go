@@ -22,7 +22,7 @@ func (ex *examination) checkWeftCNI(ctx context.Context) {
 		return
 	}
 	var node *corev1.Node
-	if nodes, _ := rest.List[corev1.Node](ctx, ex.api, rest.Query{Resource: rest.Nodes(), Fields: "metadata.name=" + ex.Node}); len(nodes) == 1 {
+	if nodes, _ := cluster.Nodes(ctx, ex.api, rest.Query{Fields: "metadata.name=" + ex.Node}); len(nodes) == 1 {
 		node = &nodes[0]
 	}
 	ex.Failure.Cause, ex.Failure.Remedy = cause.PluginMissing, WeftCNIRemedy(ctx, ex.api, ex.Node, node)
@@ -52,7 +52,7 @@ func (ex *examination) checkTaintedNodes(ctx context.Context) {
 	if ex.Failure == nil || !strings.Contains(ex.Failure.Message, "untolerated taint") {
 		return
 	}
-	nodes, err := rest.List[corev1.Node](ctx, ex.api, rest.Query{Resource: rest.Nodes()})
+	nodes, err := cluster.Nodes(ctx, ex.api, rest.Query{})
 	if err != nil {
 		ex.skip("the tainted nodes", err)
 		return

@@ -44,7 +44,7 @@ type Node struct {
 
 // ListNodes lists the Linux nodes with the health of their agents.
 func ListNodes(ctx context.Context, api rest.Finder, r Request) (output.Result, error) {
-	nodes, err := rest.List[corev1.Node](ctx, api, r.Select(api, rest.Nodes()).Query)
+	nodes, err := cluster.Nodes(ctx, api, r.Select(api, rest.Nodes()).Query)
 	if err != nil {
 		return output.Result{}, err
 	}

@@ -10,7 +10,6 @@ import (
 	"slices"
 
 	"github.com/weftnet/weft/internal/cli"
-	"github.com/weftnet/weft/internal/cli/get"
 )
 
 // checkFixedMAC refuses a NAD that would give the probe pods the MAC address of a pod or VM. The switch would then send
@@ -20,7 +19,7 @@ func (c *check) checkFixedMAC(ctx context.Context) error {
 	if len(macs) == 0 {
 		return nil
 	}
-	list, err := get.VisibleAddresses(ctx, c.api, c.Namespace)
+	list, err := c.addresses()
 	if err != nil {
 		c.risk("cannot tell whether a pod uses the network's MAC address: %v", err)
 		return nil

@@ -9,6 +9,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/validate"
@@ -86,7 +87,7 @@ func (c *check) changedMode(ctx context.Context, p netconf.Plugin) string {
 	if p.Type != "ipvlan" || p.Settings().LinkInContainer {
 		return ""
 	}
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := cluster.WithIdleTimeout(ctx, requestTimeout)
 	defer cancel()
 	nads, err := c.api.List(ctx, rest.NADs(), "")
 	if err != nil {
