@@ -17,6 +17,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/protocol"
 	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/test/realistic"
 )
 
 const mib = 1 << 20
@@ -30,11 +31,12 @@ func TestMemory(t *testing.T) {
 	for _, c := range []struct{ pods, nads, limit int }{{100, 100, 25 * mib}, {250, 1000, 45 * mib}} {
 		t.Run(fmt.Sprintf("%d pods %d networks", c.pods, c.nads), func(t *testing.T) {
 			r := newRig(t)
+			realistic.Serve(r.server)
 			for i := range c.nads {
 				r.putNAD(fmt.Sprint("net", i))
 			}
 			for i := range c.pods {
-				r.server.Put(bigPod(fmt.Sprintf("pod%d", i), fmt.Sprintf("net%d", i)))
+				r.server.Apply(r.pod(fmt.Sprintf("pod%d", i), fmt.Sprintf("net%d", i)))
 			}
 			p := r.startReady()
 			rest := p.settled(t)
@@ -48,22 +50,6 @@ func TestMemory(t *testing.T) {
 				t.Errorf("a burst of 100 plans takes %.1f MiB, the limit is 10", float64(most-rest)/mib)
 			}
 		})
-	}
-}
-
-// bigPod is a pod of about 6 KiB.
-func bigPod(name, networks string) map[string]any {
-	env := []any{}
-	for i := range 80 {
-		env = append(env, map[string]any{"name": fmt.Sprintf("VARIABLE_%d", i), "value": strings.Repeat("x", 30)})
-	}
-	return map[string]any{
-		"apiVersion": "v1", "kind": "Pod",
-		"metadata": map[string]any{
-			"name": name, "uid": "uid-" + name, "labels": map[string]any{"app": name},
-			"annotations": map[string]any{networksKey: networks, "last": strings.Repeat("y", 1500)},
-		},
-		"spec": map[string]any{"nodeName": "n1", "containers": []any{map[string]any{"name": "c", "image": "i", "env": env}}},
 	}
 }
 

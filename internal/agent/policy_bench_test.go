@@ -15,12 +15,14 @@ import (
 
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/test/binaries"
+	"github.com/weftnet/weft/test/realistic"
 )
 
 var baseline = flag.String("baseline", "", "`directory` with the binaries of a release, with which benchmarks compare")
 
 // putPeers adds pods whose addresses are not adjacent, so that none are merged.
 func (r *policyRig) putPeers(n int) {
+	realistic.Serve(r.server)
 	v4, v6 := netip.MustParseAddr("10.64.0.0"), netip.MustParseAddr("fd00::")
 	for i := range n {
 		r.putPeer("default", fmt.Sprint("web", i), v4.String(), v6.String())
@@ -104,7 +106,7 @@ func BenchmarkPolicyPeers(b *testing.B) {
 			r := newPolicyRig(b)
 			r.putPeers(peers - 1)
 			r.putPolicy("default", "lan", fromWeb)
-			agent := r.startReady("GOMEMLIMIT=100MiB")
+			agent := r.startReady(defaultHeap)
 			for i := range 10 {
 				if i > 0 {
 					r.inPod("ip link set net1 down") // the next pod has the same addresses
@@ -128,51 +130,6 @@ func BenchmarkPolicyPeers(b *testing.B) {
 			b.ReportMetric(median(took), "ms-median")
 			b.ReportMetric(slices.Max(took).Seconds()*1000, "ms-max")
 			b.ReportMetric(float64(agent.highWater(b))/mib, "MiB-peak")
-		})
-	}
-}
-
-// BenchmarkPolicyCluster starts an agent in a cluster of 150,000 pods in 500 namespaces. One pod in ten has a
-// secondary network, and one in a hundred is a peer. It reports the time until a selected pod's ADD succeeds.
-func BenchmarkPolicyCluster(b *testing.B) {
-	r := newPolicyRig(b)
-	r.config["log"] = map[string]any{"level": "info"}
-	ip := netip.MustParseAddr("10.64.0.0")
-	for i := range 150_000 {
-		namespace := fmt.Sprint("team", i/300)
-		if i%300 == 0 {
-			r.server.Apply("kind: Namespace\nmetadata: {name: " + namespace + "}")
-		}
-		meta := map[string]any{"namespace": namespace, "name": fmt.Sprint("pod", i), "labels": map[string]any{"app": fmt.Sprint("app", i%100)}}
-		if i%10 == 0 {
-			ip = ip.Next().Next()
-			meta["annotations"] = map[string]any{statusKey: `[{"name":"default/lan","ips":["` + ip.String() + `"]}]`}
-		}
-		r.server.Put(map[string]any{"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": map[string]any{"nodeName": "n2"}})
-	}
-	for _, c := range []struct{ name, peer string }{
-		{"selector", "{namespaceSelector: {}, podSelector: {matchLabels: {app: app0}}}"},
-		{"all-pods", "{namespaceSelector: {}}"},
-	} {
-		r.putPolicy("default", "lan", "ingress: [{from: ["+c.peer+"]}]")
-		b.Run(c.name, func(b *testing.B) {
-			var took []time.Duration
-			var cpu time.Duration
-			peak := 0
-			for b.Loop() {
-				start := time.Now()
-				agent := r.startReady("GOMEMLIMIT=100MiB")
-				r.await("the first ADD", func() bool { code, _ := r.cni("ADD", "p", podAnnotations("lan")); return code == 0 })
-				took = append(took, time.Since(start))
-				peak = max(peak, agent.highWater(b))
-				r.del("p")
-				r.stop()
-				cpu += agent.cmd.ProcessState.UserTime() + agent.cmd.ProcessState.SystemTime()
-			}
-			b.ReportMetric(0, "ns/op")
-			b.ReportMetric(median(took), "ms-first-ADD")
-			b.ReportMetric(cpu.Seconds()/float64(len(took)), "s-agent-CPU")
-			b.ReportMetric(float64(peak)/mib, "MiB-peak")
 		})
 	}
 }

@@ -58,11 +58,8 @@ func newPolicyRig(t testing.TB) *policyRig {
 }
 
 func (r *policyRig) putPeer(namespace, name string, ips ...string) {
-	pod := bigPod(name, "default/lan")
-	meta := pod["metadata"].(map[string]any)
-	meta["namespace"], meta["labels"], pod["spec"].(map[string]any)["nodeName"] = namespace, map[string]any{"app": "web", "instance": name}, "n2"
-	meta["annotations"].(map[string]any)[statusKey] = r.json([]any{map[string]any{"name": "default/lan", "ips": ips}})
-	r.server.Put(pod)
+	r.server.Apply(fmt.Sprintf(`{kind: Pod, spec: {nodeName: n2}, metadata: {namespace: %s, name: %q, uid: uid-%[2]s, labels: {app: web, instance: %[2]q},
+  annotations: {%s: default/lan, %s: '[{"name": "default/lan", "ips": %s}]'}}}`, namespace, name, networksKey, statusKey, r.json(ips)))
 }
 
 func (r *policyRig) putPolicy(namespace, networks, spec string) {

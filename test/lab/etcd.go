@@ -22,7 +22,7 @@ type Stored struct {
 // Store writes objects directly to the lab's etcd, which is much faster than creating them. The API
 // server serves them like any others, but has not validated them.
 func (cp *ControlPlane) Store(ctx context.Context, objects []Stored) error {
-	const maxOperations = 128 // etcd's limit for one transaction
+	const maxOperations = 64 // 128 real pods would exceed etcd's limit on the size of a transaction
 	type operation struct {
 		Put Stored `json:"requestPut"`
 	}
@@ -38,6 +38,14 @@ func (cp *ControlPlane) Store(ctx context.Context, objects []Stored) error {
 		}
 	}
 	return nil
+}
+
+// Erase deletes the keys below a prefix that ends with a slash.
+func (cp *ControlPlane) Erase(ctx context.Context, prefix string) error {
+	return cp.callEtcd(ctx, "deleterange", struct {
+		Key []byte `json:"key"`
+		End []byte `json:"range_end"`
+	}{[]byte(prefix), []byte(prefix + "\xff")})
 }
 
 // Compact discards etcd's history before a resource version, as the API server does every five minutes.

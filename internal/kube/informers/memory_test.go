@@ -18,6 +18,7 @@ import (
 	"testing"
 
 	"github.com/weftnet/weft/internal/kube/kubetest"
+	"github.com/weftnet/weft/test/realistic"
 )
 
 // followEnv makes the test binary watch the cluster of a kubeconfig until stdin closes.
@@ -42,13 +43,13 @@ func followUntilEOF(kubeconfig string) {
 	<-done
 }
 
-// fill puts pods of about 6 KiB and NADs of a few hundred bytes into a server.
+// fill puts realistic pods and NADs of a few hundred bytes into a server.
 func fill(s *kubetest.Server, pods, nads int) {
-	env := strings.Repeat("{name: SOME_VARIABLE_OF_THE_CONTAINER, value: and its value of some length}, ", 40)
+	realistic.Serve(s)
 	var b strings.Builder
 	for i := range pods {
-		fmt.Fprintf(&b, "---\nkind: Pod\nmetadata: {name: pod-%d, uid: u-%d, annotations: {%s: 'net-%d', other: %s}}\n"+
-			"spec: {nodeName: n1, containers: [{name: c, image: i, env: [%s]}]}\n", i, i, networksKey, i, strings.Repeat("x", 500), env)
+		fmt.Fprintf(&b, "---\nkind: Pod\nmetadata: {name: pod-%d, uid: u-%d, annotations: {%s: 'net-%d'}}\n"+
+			"spec: {nodeName: n1}\n", i, i, networksKey, i)
 	}
 	for i := range nads {
 		fmt.Fprintf(&b, "---\nkind: NetworkAttachmentDefinition\nmetadata: {name: net-%d}\nspec: {config: '%s'}\n", i,

@@ -16,14 +16,15 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/runtime"
 )
 
 // A page is the response to a list request.
 type page struct {
-	metav1.TypeMeta
+	runtime.TypeMeta
 
-	Metadata metav1.ListMeta  `json:"metadata"`
-	Items    []map[string]any `json:"items"`
+	metadata metav1.ListMeta
+	items    []map[string]any
 }
 
 // A remainder is what a list has left to send, as it was at the first page. Its continue token is its index in
@@ -53,15 +54,15 @@ func (s *Server) list(req Request, query url.Values) (int, any) {
 	}
 
 	p := page{
-		TypeMeta: metav1.TypeMeta{APIVersion: apiVersion(req.Resource), Kind: kind(req.Resource) + "List"},
-		Metadata: metav1.ListMeta{ResourceVersion: strconv.Itoa(left.version)},
-		Items:    left.items,
+		TypeMeta: runtime.TypeMeta{APIVersion: apiVersion(req.Resource), Kind: kind(req.Resource) + "List"},
+		metadata: metav1.ListMeta{ResourceVersion: strconv.Itoa(left.version)},
+		items:    left.items,
 	}
 	limit, _ := strconv.Atoi(query.Get("limit"))     // 0 if there is none
 	fromCache := query.Get("resourceVersion") == "0" // the API server then ignores the limit
 	if limit > 0 && limit < len(left.items) && !fromCache {
-		p.Items = left.items[:limit]
-		p.Metadata.Continue = strconv.Itoa(len(s.remainders))
+		p.items = left.items[:limit]
+		p.metadata.Continue = strconv.Itoa(len(s.remainders))
 		s.remainders = append(s.remainders, remainder{left.version, left.items[limit:]})
 	}
 	return http.StatusOK, p

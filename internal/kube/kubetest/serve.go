@@ -67,7 +67,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		return
 	}
-	req.Body, req.Time = string(body), time.Now()
+	req.Body, req.Time = string(asJSON(body)), time.Now()
 	s.mu.Lock()
 	n := len(s.requests)
 	s.requests = append(s.requests, req)
@@ -76,6 +76,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	allowed := s.tokens == nil || slices.Contains(s.tokens, strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "))
 	ok = ok && !s.withheld[req.Resource]
 	refusesStream := s.unstreamed && r.URL.Query().Has("sendInitialEvents")
+	enc := s.encoderFor(req, r)
 	w = paddingWriter{w, s.padding}
 	s.mu.Unlock()
 
@@ -90,7 +91,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	case ok && refusesStream:
 		code, answer = statusObject(http.StatusUnprocessableEntity, "sendInitialEvents is forbidden")
 	case ok && req.Verb == "watch":
-		s.watch(w, r, req)
+		s.watch(w, r, req, enc)
 		return
 	case ok:
 		code, answer = s.handle(req, r)
@@ -103,11 +104,19 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	if f.DropAfter {
 		panic(http.ErrAbortHandler)
 	}
-	if answer == nil {
+	respond(w, enc, code, answer)
+}
+
+func respond(w http.ResponseWriter, enc encoder, code int, answer any) {
+	switch answer := answer.(type) {
+	case nil:
 		http.Error(w, "404 page not found", code)
-		return
+	case page:
+		w.Header().Set("Content-Type", enc.contentType())
+		_, _ = w.Write(enc.page(answer))
+	default:
+		write(w, code, answer)
 	}
-	write(w, code, answer)
 }
 
 // handle returns the status code and body for a request without a fault.

@@ -6,7 +6,7 @@
 // It serves get, list, watch, create, update, JSON patch and delete for any namespaced resource and
 // for the network driver's cluster-scoped ones. It supports UIDs, resourceVersions, selectors, the status
 // subresource, paged and streamed lists, compaction, bearer tokens, TLS and client certificates. It
-// speaks only JSON and records every request. Updates are atomic.
+// speaks JSON, except after Expand, and records every request. Updates are atomic.
 package kubetest
 
 import (
@@ -49,6 +49,7 @@ type Server struct {
 
 	remainders []remainder // of paged lists
 	unstreamed bool
+	expanders  map[string]Expander // by resource
 }
 
 // key identifies an object.
@@ -78,7 +79,7 @@ func New(tb testing.TB, options ...Option) *Server {
 	tb.Helper()
 	s := &Server{
 		tb: tb, objects: map[key]map[string]any{}, hangs: make(chan struct{}), changed: make(chan struct{}),
-		moved: make(chan struct{}), watches: map[string]int{}, withheld: map[string]bool{},
+		moved: make(chan struct{}), watches: map[string]int{}, withheld: map[string]bool{}, expanders: map[string]Expander{},
 	}
 	for _, o := range options {
 		o(s)

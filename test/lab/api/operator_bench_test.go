@@ -13,7 +13,10 @@ import (
 	"testing"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/weftnet/weft/test/realistic"
 )
 
 // BenchmarkOperator measures the first reconcile, idle cost, label-change latency and memory, with
@@ -21,7 +24,12 @@ import (
 func BenchmarkOperator(b *testing.B) {
 	const nodes, configs, changes = 5000, 50, 200
 	w := newOperatorWorld(b)
-	everyNode(nodes, func(i int) { w.node(fmt.Sprintf("node-%04d", i), map[string]string{"role": fmt.Sprint(i % configs)}) })
+	everyNode(nodes, func(i int) {
+		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprintf("node-%04d", i), Labels: map[string]string{"role": fmt.Sprint(i % configs)}}}
+		if _, err := w.kube.CoreV1().Nodes().Create(b.Context(), realistic.Node(node), metav1.CreateOptions{}); err != nil {
+			b.Error(err)
+		}
+	})
 	for i := range configs {
 		w.config(fmt.Sprintf("config-%02d", i), fmt.Sprintf("{matchLabels: {role: %q}}", fmt.Sprint(i)))
 	}

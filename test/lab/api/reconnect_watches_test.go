@@ -19,6 +19,7 @@ import (
 	"github.com/weftnet/weft/internal/kube/client"
 	"github.com/weftnet/weft/internal/kube/watch"
 	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/realistic"
 )
 
 // prepareWatches creates what runWatches reads: 10 NADs, 10 policies, 10 peers and a pod on each node.
@@ -44,7 +45,7 @@ func (r *ipamRig) prepareWatches(nodes int) {
 			ObjectMeta: metav1.ObjectMeta{Name: nodeName(i), Labels: map[string]string{"app": fmt.Sprint(i / 10)}},
 			Spec:       corev1.PodSpec{NodeName: nodeName(i), Containers: []corev1.Container{{Name: "main", Image: "none"}}},
 		}
-		if _, err := r.kube.CoreV1().Pods(r.namespace).Create(r.t.Context(), pod, metav1.CreateOptions{}); err != nil {
+		if _, err := r.kube.CoreV1().Pods(r.namespace).Create(r.t.Context(), realistic.Pod(pod), metav1.CreateOptions{}); err != nil {
 			r.t.Error(err)
 		}
 	})

@@ -18,6 +18,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/realistic"
 )
 
 const (
@@ -76,7 +77,7 @@ func (r *servicesRig) service(app string) *corev1.Service {
 
 func (r *servicesRig) create(s *corev1.Service) {
 	r.t.Helper()
-	_, err := r.kube.CoreV1().Services(r.ns).Create(r.t.Context(), s, metav1.CreateOptions{})
+	_, err := r.kube.CoreV1().Services(r.ns).Create(r.t.Context(), realistic.Service(s), metav1.CreateOptions{})
 	r.must(err)
 }
 
@@ -87,7 +88,7 @@ func (r *servicesRig) networkStatus(ips string) string {
 // pod creates a pod as a StatefulSet would, with ips on data.
 func (r *servicesRig) pod(app, name, ips string, ready corev1.ConditionStatus) *corev1.Pod {
 	r.t.Helper()
-	pod, err := r.kube.CoreV1().Pods(r.ns).Create(r.t.Context(), &corev1.Pod{
+	pod, err := r.kube.CoreV1().Pods(r.ns).Create(r.t.Context(), realistic.Pod(&corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{
 			Name: name, Labels: map[string]string{"app": app},
 			Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": "data", networkStatus: r.networkStatus(ips)},
@@ -96,7 +97,7 @@ func (r *servicesRig) pod(app, name, ips string, ready corev1.ConditionStatus) *
 			NodeName: "n1", Hostname: name, Subdomain: app, TerminationGracePeriodSeconds: new(int64(0)),
 			Containers: []corev1.Container{{Name: "c", Image: "unused", Ports: []corev1.ContainerPort{{Name: "sql", ContainerPort: 5432}}}},
 		},
-	}, metav1.CreateOptions{})
+	}), metav1.CreateOptions{})
 	r.must(err)
 	return r.setStatus(pod, corev1.PodRunning, ready)
 }

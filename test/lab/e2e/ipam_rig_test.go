@@ -34,17 +34,7 @@ func newIPAMRig(t *testing.T) *ipamRig {
 	if r.store, err = lease.Connect(r.cp.Config()); err != nil {
 		t.Fatal(err)
 	}
-	r.withoutManifests()
-	t.Cleanup(func() {
-		if t.Failed() { // before the pods are replaced
-			t.Log(r.cp.Kubectl(r.ctx(), "", "logs", "--namespace="+agentNamespace, "--selector=app.kubernetes.io/name=weft", "--tail=30"))
-		}
-		if _, err := r.cp.Helm(r.ctx(), "uninstall", "weft", "--namespace="+agentNamespace, "--wait"); err != nil {
-			t.Error(err)
-		}
-		r.reinstall()
-	})
-	r.helm("install", "--set=upkeep.enabled=true", "--set=operator.replicas=1", "--set=operator.webhook.enabled=false",
+	r.installChart("--set=upkeep.enabled=true", "--set=operator.replicas=1", "--set=operator.webhook.enabled=false",
 		"--set=agent.updateStrategy.rollingUpdate.maxUnavailable=2")
 	return r
 }

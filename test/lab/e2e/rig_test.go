@@ -96,6 +96,13 @@ func newRig(t *testing.T) *rig {
 	return r
 }
 
+func (r *rig) must(err error) {
+	r.t.Helper()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+}
+
 // step logs progress with the elapsed time.
 func (r *rig) step(format string, args ...any) {
 	r.t.Helper()

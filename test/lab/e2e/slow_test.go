@@ -28,13 +28,6 @@ func newSlowRig(t *testing.T, add, del time.Duration) slowRig {
 
 const slowNetwork = `{"cniVersion":"1.0.0","type":"macvlan","master":"data","ipam":{"type":"host-local","subnet":"10.81.0.0/24"}}`
 
-func (r slowRig) must(err error) {
-	r.t.Helper()
-	if err != nil {
-		r.t.Fatal(err)
-	}
-}
-
 func (r slowRig) restart(process string) {
 	r.must(r.node.End(r.ctx(), process, syscall.SIGTERM))
 	r.must(r.node.Start(process))

@@ -77,13 +77,6 @@ type takeoverRig struct {
 	churned int
 }
 
-func (r *takeoverRig) must(err error) {
-	r.t.Helper()
-	if err != nil {
-		r.t.Fatal(err)
-	}
-}
-
 func newTakeoverRig(t *testing.T) *takeoverRig {
 	t.Helper()
 	r := &takeoverRig{rig: newRig(t), cli: lab.Program(t, "weft")}

@@ -1,0 +1,78 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/realistic"
+)
+
+// The pods exist only in the API server, on nodes that do not exist.
+func TestLargeCluster(t *testing.T) {
+	needs(t, muchTime)
+	r := &brokenRig{rig: newRig(t), cli: lab.Program(t, "weft")}
+	c := realistic.Cluster{Pods: 10_000, Network: r.ns + "/data"}
+	r.must(r.cp.SetFlag(r.ctx(), lab.ControllerManager, "--controllers", "*,-pod-garbage-collector-controller"))
+	t.Cleanup(func() {
+		r.must(r.cp.Erase(r.ctx(), "/registry/pods/"+r.ns+"/"))
+		r.must(r.cp.SetFlag(r.ctx(), lab.ControllerManager, "--controllers", "*"))
+	})
+	r.storePods(c)
+	r.nad("data", `{"cniVersion":"1.0.0","type":"macvlan","master":"data","ipam":{"type":"host-local","subnet":"10.64.0.0/12"}}`)
+	r.installChart("--set=services.enabled=true,ipam.enabled=true,placement.enabled=true,policy.enabled=true,networkDriver.enabled=true")
+
+	for _, gates := range []string{"WatchList=false", "WatchList=true"} {
+		r.must(r.cp.SetFlag(r.ctx(), lab.APIServer, "--feature-gates", gates))
+		r.kubectl("delete", "pods", "--namespace="+agentNamespace, operatorSelector)
+		r.publishAll(c)
+
+		const state = "--output=jsonpath={.items[*].spec.containers[0].resources.limits.memory} {.items[*].status.containerStatuses[0].restartCount}"
+		if got, want := r.kubectl("get", "pods", "--namespace="+agentNamespace, operatorSelector, state), "256Mi 256Mi 0 0"; got != want {
+			t.Errorf("with %s, the operators' limits and restarts are %q, want %q", gates, got, want)
+		}
+		r.step("%s: %s", gates, r.shell("for pid in $(pidof weft-operator); do grep VmHWM /proc/$pid/status; done"))
+	}
+
+	r.says(0, "doctor --cluster", "1000 pods with secondary networks, all attached")
+	r.says(1, "get pods -A --as=nobody", `403 Forbidden: pods is forbidden: User "nobody" cannot list`)
+}
+
+const operatorSelector = "--selector=app.kubernetes.io/component=operator"
+
+func (r *rig) storePods(c realistic.Cluster) {
+	stored := make([]lab.Stored, c.Pods)
+	for i := range stored {
+		pod := realistic.Pod(c.Pod(i))
+		pod.Namespace = r.ns
+		value, err := json.Marshal(pod)
+		r.must(err)
+		stored[i] = lab.Stored{Key: []byte("/registry/pods/" + r.ns + "/" + pod.Name), Value: value}
+	}
+	r.must(r.cp.Store(r.ctx(), stored))
+}
+
+// publishAll creates a Service for all pods on the network, and waits for its endpoints.
+func (r *rig) publishAll(c realistic.Cluster) {
+	service := realistic.Service(c.NetworkService(r.ns))
+	service.Name, service.GenerateName = "", "attached-"
+	service.Spec.PublishNotReadyAddresses = true // includes pods without a Node
+	service, err := r.kube.CoreV1().Services(r.ns).Create(r.ctx(), service, metav1.CreateOptions{})
+	r.must(err)
+
+	r.kubectl("rollout", "status", "--namespace="+agentNamespace, "deployment/weft-operator", "--timeout=3m")
+	r.wait("the endpoints", func() error {
+		addresses := r.kubectl("get", "endpointslices", "--selector=kubernetes.io/service-name="+service.Name, "--output=jsonpath={..addresses[0]}")
+		if got := len(strings.Fields(addresses)); got != c.Attached() {
+			return fmt.Errorf("got %d, want %d", got, c.Attached())
+		}
+		return nil
+	})
+}
