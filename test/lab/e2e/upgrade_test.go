@@ -22,7 +22,7 @@ import (
 )
 
 // previousRelease is the commit of the newest release. TestUpgrade and TestChaos start from it.
-const previousRelease = "25dc87c4579be55a0ee397b67b2916b15bb8cdc4"
+const previousRelease = "0d6e9fe620f19aa477389fbe73fb4867a4ca7d34"
 
 const upgradePools = `
 apiVersion: cilium.io/v2alpha1
