@@ -62,7 +62,8 @@ func TestOperatorListsPodsPageByPage(t *testing.T) {
 	}
 }
 
-// runOperator runs an operator with the chart's default GOMEMLIMIT, while pods are replaced.
+// runOperator runs an operator while pods are replaced. It has the GOMEMLIMIT that the chart derives from the
+// manual's operator.memory.
 func runOperator(t testing.TB, pods int, streamed bool) (peakMiB float64, cpu time.Duration) {
 	t.Helper()
 	server, c := newCluster(t, pods)
@@ -71,6 +72,9 @@ func runOperator(t testing.TB, pods int, streamed bool) (peakMiB float64, cpu ti
 		"--kubeconfig="+server.Kubeconfig(nil), "--leader-election=false", "--metrics-address=", "--webhook-address="+freeAddress(t),
 		"--enable-services", "--enable-ipam", "--enable-network-driver", "--enable-placement", "--webhook")
 	operator.Env = []string{"GOMEMLIMIT=230MiB"}
+	if pods > 100_000 {
+		operator.Env = []string{"GOMEMLIMIT=345MiB"}
+	}
 	log := &logstest.Buffer{}
 	operator.Stderr = log
 	if err := operator.Start(); err != nil {

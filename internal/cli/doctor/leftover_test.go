@@ -13,8 +13,8 @@ import (
 func TestNodeCallsWeftWithoutAnAgent(t *testing.T) {
 	const (
 		event   = `{kind: Event, metadata: {name: e}, involvedObject: {uid: u}, message: 'plugin type="multus" failed (add): plugin type="weft-cni" failed (add)'}`
-		waiting = `{kind: Pod, metadata: {name: a, uid: u}, spec: {nodeName: n1}}`
-		started = `{kind: Pod, metadata: {name: a, uid: u}, spec: {nodeName: n1}, status: {podIP: 10.0.0.2}}`
+		waiting = `{kind: Pod, metadata: {name: a, uid: u}, spec: {nodeName: n1}, status: {phase: Pending}}`
+		started = `{kind: Pod, metadata: {name: a, uid: u}, spec: {nodeName: n1}, status: {phase: Pending, podIP: 10.0.0.2}}`
 	)
 	for name, c := range map[string]struct{ objects, findings []string }{
 		"a waiting pod":  {[]string{event, waiting}, []string{"warn removal: pods cannot start on n1"}},
