@@ -92,7 +92,7 @@ func (c *Claims) planLease(ctx context.Context, p *claimPlan, i int) error {
 	}
 	request.Interface = c.podName(p.devices[i].Manager(), p.devices[i], d.Config, d.Saved)
 	for range request.Ranges {
-		request.Tokens = append(request.Tokens, journal.NewToken())
+		request.Tokens = append(request.Tokens, ipam.TokenInBoot(journal.NewToken(), c.cfg.Boot))
 	}
 	d.Lease = &record.Lease{Request: request}
 	return nil
