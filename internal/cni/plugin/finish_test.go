@@ -174,6 +174,9 @@ func TestLateDelLosesTheRemovedNamespace(t *testing.T) {
 	r.awaitDels(1, r.netns)
 	r.removeNetnsFile()
 	r.awaitDels(1, "")
+	if !r.decoded().NetnsGone {
+		t.Error("the record does not say that the namespace is gone, so the pod's leases wait for the plugin")
+	}
 	r.wantFinished()
 }
 
@@ -239,4 +242,36 @@ func TestAgentsRequestsLeaveNoProcess(t *testing.T) {
 	}
 	r.ok("DEL", "CNI_CONTAINERID=other")
 	r.wantFinished()
+}
+
+func TestPluginsInTheBackgroundGetTheRuntimesEnvironment(t *testing.T) {
+	t.Parallel()
+	const path = "PATH=/where/iptables/is"
+	r := newSlowDel(t, "neta")
+	r.ok("ADD")
+
+	r.fails(104, "default/neta", "DEL", path)
+	r.awaitDels(1, r.netns)
+
+	environ, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", r.waitingDels()[0].PID))
+	if !strings.Contains(string(environ), path) {
+		t.Errorf("the plugin's environment is %q, %v, want %s in it", environ, err, path)
+	}
+	r.wantFinished()
+}
+
+func TestDelFailsWhileAnAddHoldsTheRecord(t *testing.T) {
+	t.Parallel()
+	r := newSlowDel(t, "neta")
+	r.nad("default", "neta", r.delegate("pb", "cniVersion", "1.0.0", "block", r.block("ADD")))
+	var add sync.WaitGroup
+	add.Go(func() { r.run("ADD") })
+	eventually.True(t, "the ADD of neta", func() bool { return len(r.started()) == 2 })
+
+	if got := r.run("DEL"); got.status == 0 {
+		t.Error("DEL succeeds during the ADD, want an error")
+	}
+
+	r.unblock()
+	add.Wait()
 }

@@ -6,6 +6,7 @@ package record_test
 import (
 	"encoding/json"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -144,5 +145,22 @@ func TestDecodeTakenOver(t *testing.T) {
 		if a := s.Attachments[i]; !a.Pending() || string(a.Result) != want || a.Done != (want != "") {
 			t.Errorf("attachment %d: pending %t, done %t, result %q, want %q", i, a.Pending(), a.Done, a.Result, want)
 		}
+	}
+}
+
+func TestOnlyADetachedNetworkCountsAsProgress(t *testing.T) {
+	at := func(seconds int64, p journal.Phase) journal.Phase {
+		p.Time = time.Unix(seconds, 0)
+		return p
+	}
+	del, undone := record.UndoPhase(true), journal.Phase{Phase: journal.Undone, Item: 1}
+
+	s, err := record.Decode(state(t, journal.Intent{Boot: boot}, at(10, del), at(20, undone), at(30, del)), boot)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if got := s.LastProgress.Unix(); got != 20 {
+		t.Errorf("LastProgress is at second %d, want 20", got)
 	}
 }

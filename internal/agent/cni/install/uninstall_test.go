@@ -25,6 +25,7 @@ import (
 	"github.com/weftnet/weft/internal/agent/cni/conflist"
 	"github.com/weftnet/weft/internal/agent/cni/install"
 	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/cni/protocol/apply"
 	"github.com/weftnet/weft/test/binaries"
 	"github.com/weftnet/weft/test/crash/ptrace"
 )
@@ -530,4 +531,19 @@ func TestUninstallWhileAgentRestarts(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 	h.untouched(before)
+}
+
+// Without that flag, a slow DEL would go on in the background, and lock the record against the removal's next attempt.
+func TestRemovalMarksItsDelAsTheAgents(t *testing.T) {
+	h := installed(t)
+	h.add("pod-a")
+	arguments, plugin := filepath.Join(h.dir, "arguments"), filepath.Join(h.BinDir, "pa")
+	must(t, os.Remove(plugin))
+	must(t, os.WriteFile(plugin, []byte("#!/bin/sh\n/bin/cat >/dev/null\n/bin/cat /proc/$PPID/cmdline >"+arguments), 0o755))
+
+	must(t, h.uninstall(true))
+
+	if got, err := os.ReadFile(arguments); !strings.Contains(string(got), apply.ByAgent) {
+		t.Errorf("weft-cni ran as %q, %v, want it with %s", got, err, apply.ByAgent)
+	}
 }
