@@ -7,6 +7,8 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -15,6 +17,7 @@ import (
 	"github.com/weftnet/weft/internal/agent/cni/applier"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/protocol/apply"
+	"github.com/weftnet/weft/internal/host/journal"
 )
 
 func TestPodWithoutRecord(t *testing.T) {
@@ -80,4 +83,25 @@ func TestAdoptedSandboxIsAlwaysCleanedUp(t *testing.T) {
 			t.Errorf("requests %q, want one for a-eth0", n.requests)
 		}
 	})
+}
+
+// If a reboot deletes the conflist, the runtime removes the old sandboxes and starts new ones without Weft.
+func TestEarlierBootIsCleanedUpOnceAPodWasAdopted(t *testing.T) {
+	for adopted, want := range map[bool][]journal.Key{true: {"w-eth0"}, false: {"old-eth0", "w-eth0"}} {
+		synctest.Test(t, func(t *testing.T) {
+			n := newNode(applier.PodUnknown, true, "old-eth0")
+			n.records["w-eth0"].Body.Adopted = adopted
+			a := applier.New(applier.Options{Runner: n, Records: n, PodState: n.knows, CleanOnlyAdopted: true}, slog.New(slog.DiscardHandler))
+			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+			defer cancel()
+
+			if err := a.RunCleanup(ctx); err != nil {
+				t.Fatal(err)
+			}
+
+			if got := slices.Sorted(maps.Keys(n.records)); !slices.Equal(got, want) {
+				t.Errorf("with Adopted=%t, the records %q are left, want %q", adopted, got, want)
+			}
+		})
+	}
 }
