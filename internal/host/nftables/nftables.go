@@ -8,10 +8,15 @@
 // kernel, which provides the namespaces and links.
 package nftables
 
+import "golang.org/x/sys/unix"
+
 // Tables is the ruleset of one network namespace.
 type Tables struct {
-	enter func(f func() error) error
+	enter     func(f func() error) error
+	arpFamily uint8
 }
 
 // In returns the tables of the namespace in which enter runs its argument.
-func In(enter func(f func() error) error) Tables { return Tables{enter: enter} }
+func In(enter func(f func() error) error) Tables {
+	return Tables{enter: enter, arpFamily: unix.NFPROTO_ARP}
+}
