@@ -69,7 +69,7 @@ prebuilt() {
 
 # packages installs the tools that docs/development/testing.md lists for tests without a VM.
 packages() {
-	need strace nftables jq containernetworking-plugins dnsmasq-base iproute2 util-linux zsh \
+	need strace nftables iptables jq containernetworking-plugins dnsmasq-base iproute2 util-linux zsh \
 		gcc libc6-dev libseccomp-dev pkg-config busybox-static openvpn wireguard-go wireguard-tools
 	command -v kubectl >/dev/null || need kubernetes-client
 	# Installing the package would start a Prometheus server.

@@ -41,6 +41,11 @@ type kept struct {
 
 func (n Network) allows(a netip.Addr) bool { return n.Allows == nil || n.Allows(a) }
 
+// Restart allows a pod other addresses, except for sticky ones, because it gets a new sandbox.
+func (h *History) Restart(pod types.UID) {
+	maps.DeleteFunc(h.pods, func(u user, _ []netip.Addr) bool { return u.uid == pod })
+}
+
 // Check records the snapshot's leased addresses. It returns an error if a pod's have changed without an
 // unplug, if a new interface has one that its network does not allow, or if a StatefulSet's pod did not
 // get back a sticky one that it does allow, or an earlier one. An interface may have started before or after an edit of its

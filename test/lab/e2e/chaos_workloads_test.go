@@ -43,6 +43,7 @@ func (c *chaos) createMaster(n *lab.Node) {
 type chaosNetwork struct {
 	audit.Network
 	bridge  bool
+	sbr     bool
 	order   string
 	first   int // the lowest host number in the ranges
 	exclude []netip.Addr
@@ -79,6 +80,9 @@ func (n chaosNetwork) config() string {
 	if n.bridge {
 		plugin = `"type":"bridge","bridge":"chaos0"`
 	}
+	if n.sbr {
+		return fmt.Sprintf(`{"cniVersion":"1.0.0","name":%q,"plugins":[{%s,"ipam":{%s}},{"type":"sbr","table":100}]}`, n.Name, plugin, ipam)
+	}
 	return fmt.Sprintf(`{"cniVersion":"1.0.0","name":%q,%s,"ipam":{%s}}`, n.Name, plugin, ipam)
 }
 
@@ -106,7 +110,7 @@ func (c *chaos) createWorkloads() {
 	c.networks = []*chaosNetwork{
 		{Network: audit.Network{Name: "storage", Subnets: subnets("10.70.0.0/26", "fd00:70::/122"), Leased: true, Sticky: true}, order: "lowest"},
 		{Network: audit.Network{Name: "backend", Subnets: subnets("10.71.0.0/26", "fd00:71::/122"), Leased: true, Sticky: true}, order: "lowest", bridge: true},
-		{Network: audit.Network{Name: "extra", Subnets: subnets("10.72.0.0/26"), Leased: true}, order: "random"},
+		{Network: audit.Network{Name: "extra", Subnets: subnets("10.72.0.0/26"), Leased: true}, order: "random", sbr: true},
 		{Network: audit.Network{Name: "legacy", Subnets: subnets("10.73.0.0/26")}, order: "lowest"},
 	}
 	for _, n := range c.networks {
