@@ -5,7 +5,6 @@ package get
 
 import (
 	"context"
-	"encoding/json"
 	"io"
 	"strings"
 	"testing"
@@ -13,27 +12,15 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/weftnet/weft/internal/agent/debug"
+	"github.com/weftnet/weft/internal/kube/kubetest"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
 // objects serves JSON objects by kind.
 type objects map[string][]string
 
-func (o objects) List(_ context.Context, res rest.Resource, namespace string) (all []rest.Object, err error) {
-	for _, text := range o[res.Kind] {
-		var object rest.Object
-		if err := json.Unmarshal([]byte(text), &object); err != nil {
-			return nil, err
-		}
-		if namespace == "" || object.Meta.Namespace == namespace {
-			all = append(all, object)
-		}
-	}
-	return all, nil
-}
-
-func (o objects) Find(ctx context.Context, q rest.Query) ([]rest.Object, error) {
-	return o.List(ctx, q.Resource, q.Namespace)
+func (o objects) Find(_ context.Context, q rest.Query) ([]rest.Object, error) {
+	return kubetest.Select(q, o[q.Resource.Kind]...)
 }
 
 func driverObjects() objects {

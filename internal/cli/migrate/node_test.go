@@ -327,7 +327,7 @@ func TestMigrateClusterObjects(t *testing.T) {
 		return fmt.Sprintf(`{"metadata":{"namespace":"ns","name":%q},"spec":{"config":%q}}`, name, config)
 	}
 	pod := func(name, networks, phase string) string {
-		return fmt.Sprintf(`{"metadata":{"namespace":"ns","name":%q,"uid":"u","annotations":{"k8s.v1.cni.cncf.io/networks":%q}},"spec":{},"status":{"phase":%q}}`, name, networks, phase)
+		return fmt.Sprintf(`{"metadata":{"namespace":"ns","name":%q,"uid":"u","annotations":{"k8s.v1.cni.cncf.io/networks":%q}},"spec":{"nodeName":"n1"},"status":{"phase":%q}}`, name, networks, phase)
 	}
 	h := newMultusHost(t)
 	h.Write("etc/cni/multus/net.d/10-filed.conf", `{"cniVersion":"1.0.0","name":"filed","type":"bridge"}`)

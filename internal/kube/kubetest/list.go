@@ -4,18 +4,13 @@
 package kubetest
 
 import (
-	"errors"
 	"maps"
 	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/fields"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
@@ -89,30 +84,10 @@ func (r Request) covers(k key) bool {
 	return k.resource == r.Resource && (r.Namespace == "" || k.namespace == r.Namespace)
 }
 
-// A selector holds the label and field selectors of a request.
-type selector struct {
-	labels labels.Selector
-	fields fields.Selector
-}
-
 func (s *Server) parseSelector(query url.Values) selector {
-	byLabel, errLabel := labels.Parse(query.Get("labelSelector"))
-	byField, errField := fields.ParseSelector(query.Get("fieldSelector"))
-	if err := errors.Join(errLabel, errField); err != nil {
-		s.tb.Errorf("invalid selector in %v: %v", query, err)
-		return selector{labels.Nothing(), fields.Nothing()}
+	by, err := newSelector(query.Get("labelSelector"), query.Get("fieldSelector"))
+	if err != nil {
+		s.tb.Errorf("list with %v: %v", query, err)
 	}
-	return selector{byLabel, byField}
-}
-
-// matches is false for a nil object.
-func (s selector) matches(o map[string]any) bool {
-	values := fields.Set{}
-	for _, r := range s.fields.Requirements() {
-		values[r.Field], _, _ = unstructured.NestedString(o, strings.Split(r.Field, ".")...) // a missing field is empty
-	}
-	if o == nil || !s.fields.Matches(values) {
-		return false
-	}
-	return s.labels.Empty() || s.labels.Matches(labels.Set((&unstructured.Unstructured{Object: o}).GetLabels()))
+	return by
 }
