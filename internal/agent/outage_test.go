@@ -220,6 +220,6 @@ func TestStatusForbidden(t *testing.T) {
 	r.server.Apply(r.pod("web", "neta"))
 	r.startReady()
 	r.server.Inject(kubetest.Fault{Verb: "patch", Status: 403})
-	r.wantRolledBack("web", "RBAC")
+	r.wantRolledBack("web", "403 Forbidden: injected failure")
 	r.wantClean()
 }

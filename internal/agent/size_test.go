@@ -4,6 +4,7 @@
 package agent_test
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -24,7 +25,8 @@ const (
 func TestStickyPodsAndVMsStartAmongThousandsOfClaims(t *testing.T) {
 	const claims, workloads = 5000, 30
 	r := newIPAMRig(t, "weft-ipam")
-	r.editPool(map[string]any{"type": "weft-ipam", "range": "10.9.0.0/24", "sticky": true})
+	sticky := json.RawMessage(`{"type": "weft-ipam", "range": "10.9.0.0/24", "sticky": true}`)
+	r.server.Apply(r.nad("pool", map[string]any{"cniVersion": "1.0.0", "type": "addressed", "ipam": sticky}))
 	for i := range claims {
 		r.server.PutObject(realistic.Claim("default", fmt.Sprint("old-", i), "other", "10.8.0.1/16"))
 	}

@@ -56,7 +56,15 @@ func (n *Node) resetNamespaces(ctx context.Context) error {
 	if err := poll(ctx, n.killChildren); err != nil {
 		return err
 	}
+	if err := removeCgroup(n.cgroup + "/kubepods"); err != nil { // or the kubelet waits for each old container
+		return err
+	}
+
+	// A socket of the test can keep a namespace alive, so its links are deleted.
 	return n.run(ctx, "sh", "-ec", `
+		for ns in $(ls /run/netns); do
+			for link in $(ip -n $ns -br link | cut -d' ' -f1 | cut -d@ -f1); do ip -n $ns link del $link || :; done
+		done
 		for dir in $(cut -d' ' -f2 /proc/mounts | grep -E '^(/run/[^/]*/|/var/lib/kubelet/pods/)' | sort -r); do umount -l $dir || :; done
 		rm -rf /run/containerd /run/netns/* /run/weft /run/cni /run/nri
 		id=$(mktemp)

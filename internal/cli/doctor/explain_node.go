@@ -92,7 +92,7 @@ func (r *Report) nodePods(ctx context.Context, name string, api *rest.Client, po
 		if facts.Finished(pod.Status.Phase) {
 			continue
 		}
-		if pod.Labels["app.kubernetes.io/name"] == "weft" && pod.Labels["app.kubernetes.io/component"] == "agent" && !agent.Ready() {
+		if isAgent(&pod) && !agent.Ready() {
 			agent = &cluster.Agent{Pod: pod, Report: nodereport.Parse(pod.Annotations)}
 		}
 		if !cluster.NeedsNetworks(&pod) {
@@ -116,6 +116,10 @@ func (r *Report) agentPod(agent *cluster.Agent) {
 		r.Add(ResultFault, checks.AgentPod, problem, remedy)
 		return
 	}
+	for _, refusal := range agent.LastReport().Refused {
+		r.Add(ResultWarn, checks.AgentPod, refusal, allowWrite)
+	}
+
 	restarts := 0
 	for _, s := range agent.Status.ContainerStatuses {
 		restarts += int(s.RestartCount)

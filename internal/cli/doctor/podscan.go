@@ -22,12 +22,16 @@ type podScan struct {
 	withNetworks []rest.Object
 	addresses    *get.AddressList
 	sandboxes    sandboxes
+	agentNodes   []string // for which the DaemonSet has created a pod, scheduled or not
 }
 
 func (d *ClusterDoctor) scanPods(ctx context.Context) podScan {
 	var scan podScan
 	addresses, err := get.Addresses(ctx, d.api, "", func(pod *corev1.Pod) {
 		scan.sandboxes.add(pod)
+		if isAgent(pod) && d.HasAgentIn(pod.Namespace) {
+			scan.agentNodes = append(scan.agentNodes, targetNode(pod))
+		}
 		if cluster.NeedsNetworks(pod) {
 			scan.withNetworks = append(scan.withNetworks, cluster.ObjectOf(pod))
 		}

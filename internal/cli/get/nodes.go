@@ -100,7 +100,7 @@ func NodeHealth(node *corev1.Node, agent *cluster.Agent, needed map[string][]str
 	n.AgentPod = agent.Namespace + "/" + agent.Name
 	if r := agent.Report; r != nil {
 		n.Version = r.Version
-		n.Warnings = r.Warnings
+		n.Warnings = slices.Concat(r.Warnings, r.Refused)
 		n.Plugins = append(n.Plugins, r.Plugins...)
 	}
 	for _, plugin := range slices.Sorted(maps.Keys(needed)) {

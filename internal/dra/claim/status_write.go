@@ -19,6 +19,7 @@ import (
 
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/kube/rest"
 )
 
 // writeStatus updates a prepared claim's status. A failure is reported and retried, and does not block
@@ -40,13 +41,10 @@ func (c *Claims) writeStatus(ctx context.Context, claim *resourceapi.ResourceCla
 	c.writeLater(name, claim.UID, firstPause)
 }
 
-// isForbidden detects a missing RBAC permission: a 403 for the status subresource, or a 422 with a Forbidden
-// cause for the driver's entries. Kubernetes 1.36 added the permission for those:
+// isForbidden detects a 422 with a Forbidden cause for the driver's entries. A 403 can also come from admission, and
+// names its own cause. Kubernetes 1.36 added the permission for the entries:
 // https://github.com/kubernetes/kubernetes/issues/138149
 func isForbidden(err error) bool {
-	if apierrors.IsForbidden(err) {
-		return true
-	}
 	const entries = "status.devices"
 	var status apierrors.APIStatus // not an error type, so errors.AsType does not apply
 	if !apierrors.IsInvalid(err) || !errors.As(err, &status) || status.Status().Details == nil {
@@ -99,7 +97,7 @@ func (c *Claims) writeLater(name types.NamespacedName, uid types.UID, after time
 // writeAgain retries the status write of a claim that is still prepared. It needs no lock: each
 // attempt rereads the record, and the API server rejects entries for unallocated devices.
 func (c *Claims) writeAgain(ctx context.Context, name types.NamespacedName, uid types.UID) error {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	ctx, cancel := context.WithTimeout(ctx, rest.WriteTimeout)
 	defer cancel()
 	stored, err := c.records.Read(journal.Key(uid))
 	if err != nil {

@@ -67,8 +67,8 @@ func (b *trackedBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// describe returns a request's verb and resource, such as "patch pods/status".
-func describe(r *http.Request) string {
+// resourceOf returns a request's resource, such as "pods/status", and whether the request names one object.
+func resourceOf(r *http.Request) (resource string, named bool) {
 	segments := strings.Split(strings.Trim(r.URL.Path, "/"), "/")
 	for i, s := range segments { // the server URL may have a path prefix
 		if s == "api" && len(segments) > i+2 {
@@ -83,17 +83,23 @@ func describe(r *http.Request) string {
 	if segments[0] == "namespaces" && len(segments) > 2 {
 		segments = segments[2:]
 	}
-	resource := segments[0]
+	resource = segments[0]
 	if len(segments) > 2 {
 		resource += "/" + segments[2]
 	}
+	return resource, len(segments) > 1
+}
+
+// describe returns a request's verb and resource, such as "patch pods/status".
+func describe(r *http.Request) string {
+	resource, named := resourceOf(r)
 	verb := "other"
 	switch r.Method {
 	case http.MethodGet:
 		switch {
 		case r.URL.Query().Get("watch") != "":
 			verb = "watch"
-		case len(segments) > 1:
+		case named:
 			verb = "get"
 		default:
 			verb = "list"

@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -72,18 +71,16 @@ func (c *Cluster) patchStatus(ctx context.Context, ref Ref, kind types.PatchType
 	if err != nil {
 		return fmt.Errorf("encode patch: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, liveTimeout)
+	ctx, cancel := context.WithTimeout(ctx, rest.WriteTimeout)
 	defer cancel()
 	answer := &corev1.Pod{}
 	err = c.pods.Client.Patch(kind).Namespace(ref.Namespace).Resource("pods").Name(ref.Name).SubResource("status").
 		Body(body).MaxRetries(0).Do(ctx).Into(answer)
-	switch err = c.api.Error("patch", "pods/status of "+ref.String(), err); {
-	case err == nil:
-		c.pods.Refresh(answer)
-	case rest.Code(err) == http.StatusForbidden:
-		return fmt.Errorf("the agent lacks the RBAC permission patch on pods/status: %w", err)
+	if err != nil {
+		return c.api.Error("patch", "pods/status of "+ref.String(), err)
 	}
-	return err
+	c.pods.Refresh(answer)
+	return nil
 }
 
 // OverwriteAnnotation sets an annotation that has no other writer. Unlike Annotate it

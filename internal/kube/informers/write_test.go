@@ -43,7 +43,7 @@ func TestAnnotate(t *testing.T) {
 		"a refusal":         {fault: kubetest.Fault{Status: 422}, code: 422, patches: 3, gets: 3},
 		"unavailable":       {fault: kubetest.Fault{Status: 503}, code: 503, patches: 1, text: "patch pods/status of pod default/web at "},
 		"busy":              {fault: kubetest.Fault{Status: 429, RetryAfter: 1}, code: 429, patches: 1},
-		"no permission":     {fault: kubetest.Fault{Status: 403}, code: 403, patches: 1, text: "the agent lacks the RBAC permission patch on pods/status: "},
+		"no permission":     {fault: kubetest.Fault{Status: 403}, code: 403, patches: 1, text: "403 Forbidden: injected failure"},
 		"a hang":            {fault: kubetest.Fault{Hang: true}, patches: 1, text: "timed out"},
 		"another writer":    {fault: kubetest.Fault{Before: nil, Times: 1}, change: func(s *kubetest.Server) { s.Annotate("default", "web", statusKey, "theirs") }, patches: 2, gets: 1, want: "new(was theirs)"},
 		"gone":              {change: func(s *kubetest.Server) { s.Delete("pods", "default", "web") }, code: 404, patches: 1},

@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -20,7 +19,7 @@ import (
 )
 
 // statusTimeout bounds one SetStatus call.
-const statusTimeout = 15 * time.Second
+const statusTimeout = rest.WriteTimeout
 
 // statusPatch is the body of a server-side apply.
 type statusPatch struct {

@@ -11,12 +11,13 @@ import (
 	v1 "kubevirt.io/api/core/v1"
 
 	"github.com/weftnet/weft/api/v1alpha1"
+	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/kube/watch"
 )
 
 const (
 	resource       = "virtualmachineinstances"
-	requestTimeout = 15 * time.Second
+	requestTimeout = rest.WriteTimeout
 	// crdPoll is long because most clusters never install KubeVirt.
 	crdPoll = 30 * time.Second
 )

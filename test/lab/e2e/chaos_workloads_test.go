@@ -266,3 +266,10 @@ func (c *chaos) anyPod(w *workload) *corev1.Pod {
 	}
 	return &pods.Items[c.random.IntN(w.replicas)%len(pods.Items)]
 }
+
+// statefulSet returns the manifest of a StatefulSet with one pod. node may be empty.
+func statefulSet(name, networks, node string) string {
+	w := workload{name: name, networks: networks, node: node}
+	return fmt.Sprintf("apiVersion: apps/v1\nkind: StatefulSet\nmetadata: {name: %[1]s}\nspec:\n  selector: {matchLabels: {app: %[1]s}}%s",
+		name, w.podTemplate("Always", "trap exit TERM; sleep 1000000 & wait"))
+}

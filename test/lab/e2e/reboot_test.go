@@ -46,15 +46,13 @@ func (r *rig) awaitQuietDoctor(expected ...string) {
 func TestResetOfAMachine(t *testing.T) {
 	needs(t, vmNode)
 	r := newRig(t)
-	r.installChart("--set=ipam.enabled=true,operator.replicas=1", `--set=operator.nodeSelector.kubernetes\.io/hostname=`+r.node.Name)
+	r.installChart("--set=ipam.enabled=true,operator.replicas=1,operator.webhook.enabled=false", `--set=operator.nodeSelector.kubernetes\.io/hostname=`+r.node.Name)
 	vm, err := r.cp.StartMachine(t.Context(), exampleNode, "macvlan")
 	r.withMachine(vm, err)
 	r.at(vm).agentReady()
 
 	r.nad("lan", `{"cniVersion":"1.0.0","plugins":[{"type":"macvlan","ipam":{"type":"weft-ipam","range":"10.83.0.0/24","sticky":true}},{"type":"sbr","table":100}]}`)
-	db := workload{name: "db", networks: "lan", node: vm.Name}
-	lab.Apply(t, "apiVersion: apps/v1\nkind: StatefulSet\nmetadata: {name: db}\nspec:\n  selector: {matchLabels: {app: db}}"+
-		db.podTemplate("Always", "trap exit TERM; sleep 1000000 & wait"), "--namespace="+r.ns)
+	lab.Apply(t, statefulSet("db", "lan", vm.Name), "--namespace="+r.ns)
 	r.at(vm).create("plain", "lan")
 	r.create("client", "lan")
 	r.running("client", "plain")

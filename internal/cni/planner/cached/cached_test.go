@@ -352,7 +352,7 @@ func TestReport(t *testing.T) {
 	}
 	s.Inject(kubetest.Fault{Verb: "patch", Status: 403})
 	if err := r.Annotate(t.Context(), planner.PodRef{Namespace: "default", Name: "web", UID: "u1"}, plan.StatusAnnotation, func(string) string { return "[1]" }); code(err) != cnierr.Config ||
-		!strings.Contains(err.Error(), "lacks the RBAC permission patch on pods/status") {
+		!strings.Contains(err.Error(), "403 Forbidden: injected failure") {
 		t.Errorf("forbidden: %v", err)
 	}
 	r.Emit(planner.PodRef{Namespace: "default", Name: "web", UID: "u1"}, planner.Event{Reason: "R", Message: "m"})
