@@ -73,7 +73,7 @@ const (
 	detachPause   = 5 * time.Second
 )
 
-func (t *teardown) run(ctx context.Context, h detacher, log *slog.Logger) {
+func (t *teardown) run(ctx context.Context, d detacher, log *slog.Logger) {
 	var again <-chan time.Time
 	failed := map[string]bool{}
 	for {
@@ -94,7 +94,7 @@ func (t *teardown) run(ctx context.Context, h detacher, log *slog.Logger) {
 		pending := slices.Sorted(maps.Keys(failed))
 		failed, again = map[string]bool{}, nil
 		for _, uid := range pending {
-			if err := t.reconcile(ctx, uid, h); err != nil && ctx.Err() == nil {
+			if err := t.reconcile(ctx, uid, d); err != nil && ctx.Err() == nil {
 				log.Warn("cannot return devices of a deleted sandbox to the host; retrying", "pod_uid", uid, "error", err, "next", detachPause)
 				failed[uid], again = true, time.After(detachPause)
 			}
@@ -117,7 +117,7 @@ func (t *teardown) track(podUID string, sandboxes map[journal.Key]string) {
 }
 
 // reconcile detaches the pod's tracked sandboxes whose records are being deleted or are gone.
-func (t *teardown) reconcile(ctx context.Context, podUID string, h detacher) (first error) {
+func (t *teardown) reconcile(ctx context.Context, podUID string, d detacher) (first error) {
 	seen := t.seen[podUID]
 	present := map[journal.Key]bool{}
 	for _, s := range t.records.ByPod(podUID) {
@@ -130,14 +130,14 @@ func (t *teardown) reconcile(ctx context.Context, podUID string, h detacher) (fi
 			end.detached = false
 			continue
 		}
-		err := t.detach(ctx, s.Key, end, h)
+		err := t.detach(ctx, s.Key, end, d)
 		first = cmp.Or(first, err)
 	}
 	for key, end := range seen {
 		if present[key] {
 			continue
 		}
-		if err := t.detach(ctx, key, end, h); err != nil {
+		if err := t.detach(ctx, key, end, d); err != nil {
 			first = cmp.Or(first, err)
 			continue
 		}
@@ -150,13 +150,13 @@ func (t *teardown) reconcile(ctx context.Context, podUID string, h detacher) (fi
 }
 
 // detach returns a sandbox's devices to the host, unless its ADD has been repeated in the meantime.
-func (t *teardown) detach(ctx context.Context, key journal.Key, end *trackedSandbox, h detacher) error {
+func (t *teardown) detach(ctx context.Context, key journal.Key, end *trackedSandbox, d detacher) error {
 	if end.detached {
 		return nil
 	}
 	within, cancel := context.WithTimeout(ctx, detachTimeout)
 	defer cancel()
-	err := h.DetachIf(within, end.id, func() bool {
+	err := d.DetachIf(within, end.id, func() bool {
 		s, err := t.records.Refresh(within, key)
 		return err == nil && (s == nil || s.Undoing)
 	})

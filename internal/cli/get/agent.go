@@ -45,8 +45,8 @@ type NodeNetworks struct {
 }
 
 // AgentNode returns the detailed state of one agent.
-func AgentNode(ctx context.Context, a *debug.Client, _ Request) (output.Result, error) {
-	answer, err := a.Node(ctx)
+func AgentNode(ctx context.Context, agent *debug.Client, _ Request) (output.Result, error) {
+	answer, err := agent.Node(ctx)
 	if err != nil {
 		return output.Result{}, err
 	}
@@ -55,8 +55,8 @@ func AgentNode(ctx context.Context, a *debug.Client, _ Request) (output.Result, 
 }
 
 // AgentPods lists the pods on the agent's node.
-func AgentPods(ctx context.Context, a *debug.Client, r Request) (output.Result, error) {
-	answer, err := a.Pods(ctx, r.Namespace, "")
+func AgentPods(ctx context.Context, agent *debug.Client, r Request) (output.Result, error) {
+	answer, err := agent.Pods(ctx, r.Namespace, "")
 	if err != nil {
 		return output.Result{}, err
 	}
@@ -66,8 +66,8 @@ func AgentPods(ctx context.Context, a *debug.Client, r Request) (output.Result, 
 }
 
 // AgentNetworks lists the NADs cached on the agent's node.
-func AgentNetworks(ctx context.Context, a *debug.Client, r Request) (output.Result, error) {
-	answer, err := a.Networks(ctx, r.Namespace)
+func AgentNetworks(ctx context.Context, agent *debug.Client, r Request) (output.Result, error) {
+	answer, err := agent.Networks(ctx, r.Namespace)
 	if err != nil {
 		return output.Result{}, err
 	}

@@ -32,8 +32,8 @@ type NodeClaims struct {
 }
 
 // AgentDevices lists the network devices of the agent's node.
-func AgentDevices(ctx context.Context, a *debug.Client, r Request) (output.Result, error) {
-	answer, err := a.Devices(ctx)
+func AgentDevices(ctx context.Context, agent *debug.Client, r Request) (output.Result, error) {
+	answer, err := agent.Devices(ctx)
 	if err != nil {
 		return output.Result{}, err
 	}
@@ -43,8 +43,8 @@ func AgentDevices(ctx context.Context, a *debug.Client, r Request) (output.Resul
 }
 
 // AgentClaims lists the claims prepared on the agent's node.
-func AgentClaims(ctx context.Context, a *debug.Client, r Request) (output.Result, error) {
-	answer, err := a.Claims(ctx, r.Namespace)
+func AgentClaims(ctx context.Context, agent *debug.Client, r Request) (output.Result, error) {
+	answer, err := agent.Claims(ctx, r.Namespace)
 	if err != nil {
 		return output.Result{}, err
 	}

@@ -15,8 +15,8 @@ import (
 )
 
 // StateDB writes the network driver's tables as a JSON object that maps names to rows.
-func StateDB(ctx context.Context, a *debug.Client, w io.Writer) error {
-	answer, err := a.StateDB(ctx)
+func StateDB(ctx context.Context, agent *debug.Client, w io.Writer) error {
+	answer, err := agent.StateDB(ctx)
 	if err != nil {
 		return err
 	}

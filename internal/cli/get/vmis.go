@@ -38,8 +38,8 @@ type VMIList struct {
 }
 
 // AgentVMIs lists the VMIs on an agent's node. An empty namespace or name matches all.
-func AgentVMIs(ctx context.Context, a *debug.Client, namespace, name string) (*VMIList, error) {
-	answer, err := a.VMIs(ctx, namespace, name)
+func AgentVMIs(ctx context.Context, agent *debug.Client, namespace, name string) (*VMIList, error) {
+	answer, err := agent.VMIs(ctx, namespace, name)
 	if err != nil {
 		return nil, err
 	}
@@ -233,11 +233,11 @@ func (l *VMIList) Table(wide bool) func(io.Writer) error {
 	}
 }
 
-func (l *VMIList) rows(m *snapshot.VM, wide bool) [][]string {
-	begin := []string{cmp.Or(m.Namespace, "-"), m.Name, m.State, m.Agent}
-	all := make([][]string, 0, max(1, len(m.Interfaces)))
-	for i := range m.Interfaces {
-		e := &m.Interfaces[i]
+func (l *VMIList) rows(report *snapshot.VM, wide bool) [][]string {
+	begin := []string{cmp.Or(report.Namespace, "-"), report.Name, report.State, report.Agent}
+	all := make([][]string, 0, max(1, len(report.Interfaces)))
+	for i := range report.Interfaces {
+		e := &report.Interfaces[i]
 		row := append(slices.Clip(begin),
 			output.Dash(output.OneLine(e.Name)), output.Dash(output.OneLine(e.MAC)), output.Dash(strings.Join(e.Shown(), ",")),
 			output.Dash(output.OneLine(e.InterfaceName)), output.Dash(strings.ReplaceAll(e.InfoSource, ", ", ",")))
@@ -246,29 +246,29 @@ func (l *VMIList) rows(m *snapshot.VM, wide bool) [][]string {
 			if e.QueueCount != 0 {
 				queues = fmt.Sprint(e.QueueCount)
 			}
-			row = append(row, output.Dash(e.PodInterfaceName), queues, output.Dash(e.LinkState), output.Age(l.Now, m.Read), output.Age(l.Now, m.GuestRead))
+			row = append(row, output.Dash(e.PodInterfaceName), queues, output.Dash(e.LinkState), output.Age(l.Now, report.Read), output.Age(l.Now, report.GuestRead))
 		}
 		all = append(all, row)
 	}
 	if len(all) == 0 {
 		row := append(slices.Clip(begin), "-", "-", "-", "-", "-")
 		if wide {
-			row = append(row, "-", "-", "-", output.Age(l.Now, m.Read), output.Age(l.Now, m.GuestRead))
+			row = append(row, "-", "-", "-", output.Age(l.Now, report.Read), output.Age(l.Now, report.GuestRead))
 		}
 		all = append(all, row)
 	}
 	return all
 }
 
-func writeVMIProblems(p *output.Page, m *snapshot.VM) {
-	name := strings.TrimPrefix(m.Namespace+"/"+m.Name, "/")
-	if m.Fault != "" {
-		p.Line("%s: unreadable: %s", name, output.OneLine(m.Fault))
+func writeVMIProblems(p *output.Page, report *snapshot.VM) {
+	name := strings.TrimPrefix(report.Namespace+"/"+report.Name, "/")
+	if report.Fault != "" {
+		p.Line("%s: unreadable: %s", name, output.OneLine(report.Fault))
 	}
-	for _, w := range m.Warnings {
+	for _, w := range report.Warnings {
 		p.Line("%s: %s", name, output.OneLine(w.String()))
 	}
-	for _, d := range m.Differs {
+	for _, d := range report.Differs {
 		p.Line("%s: status differs: %s", name, output.OneLine(d))
 	}
 }

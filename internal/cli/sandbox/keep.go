@@ -129,8 +129,8 @@ func (d *keepDir) close() {
 	d.lock.Close()
 }
 
-func (d *keepDir) saveKeeper(h *Keeper) error {
-	data, err := json.Marshal(h)
+func (d *keepDir) saveKeeper(keeper *Keeper) error {
+	data, err := json.Marshal(keeper)
 	if err != nil {
 		return err
 	}

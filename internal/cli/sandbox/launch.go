@@ -91,7 +91,7 @@ type childResult struct {
 }
 
 // start starts the child and sends it the request.
-func start(opts Options, o request, keepDir *keepDir) (*child, error) {
+func start(opts Options, req request, keepDir *keepDir) (*child, error) {
 	requests, control, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("create pipe: %w", err)
@@ -113,7 +113,7 @@ func start(opts Options, o request, keepDir *keepDir) (*child, error) {
 		a.err = json.NewDecoder(answers).Decode(&a.answer)
 		c.answer <- a
 	}()
-	if err := json.NewEncoder(control).Encode(o); err != nil {
+	if err := json.NewEncoder(control).Encode(req); err != nil {
 		return nil, errors.Join(fmt.Errorf("send request to the sandbox process: %w", err), c.kill())
 	}
 	return c, nil

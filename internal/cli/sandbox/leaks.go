@@ -39,7 +39,7 @@ func podLeaks(s podSandbox) ([]string, error) {
 
 // leaks lists the links and addresses that differ from the initial state. It deletes bridges, which
 // the bridge plugin keeps on purpose.
-func (h *host) leaks(w hostNeeds) ([]string, error) {
+func (h *host) leaks(needs hostNeeds) ([]string, error) {
 	names, err := linkNames(h.netns)
 	if err != nil {
 		return nil, err
@@ -49,7 +49,7 @@ func (h *host) leaks(w hostNeeds) ([]string, error) {
 		if slices.Contains(h.links, name) {
 			continue
 		}
-		if slices.Contains(w.bridges, name) {
+		if slices.Contains(needs.bridges, name) {
 			if err := h.netns.RemoveLink(name); err != nil {
 				return nil, err
 			}
@@ -62,7 +62,7 @@ func (h *host) leaks(w hostNeeds) ([]string, error) {
 			left = append(left, "host interface "+name+", which was not moved back")
 		}
 	}
-	for _, dir := range w.dataDirs {
+	for _, dir := range needs.dataDirs {
 		files, err := filesBelow(dir, isAddress)
 		if err != nil {
 			return nil, err

@@ -36,9 +36,9 @@ type Frame struct {
 }
 
 // Write prints one sample without truncation.
-func Write(w io.Writer, s *debug.TopAnswer) error {
+func Write(w io.Writer, top *debug.TopAnswer) error {
 	p := output.Page{W: w}
-	for _, line := range (Frame{Now: s}).Lines() {
+	for _, line := range (Frame{Now: top}).Lines() {
 		p.Line("%s", line)
 	}
 	return p.Err

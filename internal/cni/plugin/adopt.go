@@ -16,14 +16,14 @@ import (
 
 // adopt records a running sandbox that the runtime attached without Weft. It runs no plugin. Outside
 // the runtime's mount namespace it finds no such sandbox.
-func (h *handler) adopt(ctx context.Context, o apply.Request) (apply.Response, error) {
-	adds, err := multuscache.RuntimeAdds(o.ResultsDir, o.PodUID)
+func (h *handler) adopt(ctx context.Context, req apply.Request) (apply.Response, error) {
+	adds, err := multuscache.RuntimeAdds(req.ResultsDir, req.PodUID)
 	if err != nil {
 		return apply.Response{Outcome: apply.Unsure, Reason: err.Error()}, nil // the reason carries it
 	}
 	adds = slices.DeleteFunc(adds, func(a multuscache.RuntimeAdd) bool { return netnsAt(a.Sandbox.Netns).id == "" })
 	if len(adds) != 1 {
-		return apply.Response{Outcome: apply.Unsure, Reason: o.ResultsDir + " does not identify the pod's network namespace"}, nil
+		return apply.Response{Outcome: apply.Unsure, Reason: req.ResultsDir + " does not identify the pod's network namespace"}, nil
 	}
 	add := adds[0]
 	if found, err := multuscache.Load(h.conf.CNIDir, add.Sandbox.ContainerID, add.IfName); err == nil && len(found) > 0 {
@@ -47,8 +47,8 @@ func (h *handler) adopt(ctx context.Context, o apply.Request) (apply.Response, e
 		return apply.Response{Outcome: apply.Done}, nil
 	}
 	pod := add.Sandbox.Pod()
-	return apply.Response{Outcome: apply.Done}, h.begin(rec.Begin, o.PodUID, record.Body{
+	return apply.Response{Outcome: apply.Done}, h.begin(rec.Begin, req.PodUID, record.Body{
 		Host: hostID(), ConfName: add.Conf.Name, Plugged: true, Adopted: true, Taken: []json.RawMessage{add.Result},
-		Plan: plan.Plan{PodNamespace: pod.Namespace, PodName: pod.Name, PodUID: o.PodUID, Attachments: []plan.Attachment{add.Attachment.Attachment}},
+		Plan: plan.Plan{PodNamespace: pod.Namespace, PodName: pod.Name, PodUID: req.PodUID, Attachments: []plan.Attachment{add.Attachment.Attachment}},
 	})
 }

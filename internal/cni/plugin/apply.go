@@ -51,15 +51,15 @@ func cmdApply(ctx context.Context, p Process) ([]byte, error) {
 	return json.Marshal(answer)
 }
 
-func (h *handler) applyRequest(ctx context.Context, o apply.Request) (apply.Response, error) {
+func (h *handler) applyRequest(ctx context.Context, req apply.Request) (apply.Response, error) {
 	if err := h.configure(); err != nil {
 		return apply.Response{}, err
 	}
-	if o.Task == apply.Adopt {
-		return h.adopt(ctx, o)
+	if req.Task == apply.Adopt {
+		return h.adopt(ctx, req)
 	}
 	timeout := h.cleanupTime()
-	if o.Task != apply.Undo {
+	if req.Task != apply.Undo {
 		timeout = h.conf.Timeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -67,7 +67,7 @@ func (h *handler) applyRequest(ctx context.Context, o apply.Request) (apply.Resp
 	if err := h.open(); err != nil {
 		return apply.Response{}, err
 	}
-	rec, err := h.lockIfIdle(ctx, o.Key, h.lockTimeout(o.Key))
+	rec, err := h.lockIfIdle(ctx, req.Key, h.lockTimeout(req.Key))
 	switch {
 	case errors.Is(err, journal.ErrBusy):
 		return apply.Response{Outcome: apply.Busy}, nil
@@ -81,7 +81,7 @@ func (h *handler) applyRequest(ctx context.Context, o apply.Request) (apply.Resp
 	if len(intents) == 0 {
 		return apply.Response{Outcome: apply.Gone}, nil
 	}
-	if !intents[0].Time.Equal(o.Begun) {
+	if !intents[0].Time.Equal(req.Begun) {
 		return apply.Response{Outcome: apply.Gone, Reason: "the record now belongs to a newer sandbox"}, nil
 	}
 	s, err := decode(rec, h.boot)
@@ -89,28 +89,28 @@ func (h *handler) applyRequest(ctx context.Context, o apply.Request) (apply.Resp
 		return apply.Response{}, err
 	}
 	h.req.sandbox = s.Body.Sandbox
-	switch o.Task {
+	switch req.Task {
 	case apply.Plug:
-		return h.hotPlug(ctx, rec, s, o.Launcher)
+		return h.hotPlug(ctx, rec, s, req.Launcher)
 	case apply.Repair:
-		return h.repair(ctx, rec, s, o.Lost)
+		return h.repair(ctx, rec, s, req.Lost)
 	case apply.Unsilence:
-		return h.restartWaiter(s, o)
+		return h.restartWaiter(s, req)
 	default:
-		return h.undoOrphan(ctx, rec, s, o)
+		return h.undoOrphan(ctx, rec, s, req)
 	}
 }
 
 // undoOrphan undoes a record whose sandbox is gone without a DEL.
-func (h *handler) undoOrphan(ctx context.Context, rec *journal.Record, s *record.Sandbox, o apply.Request) (apply.Response, error) {
+func (h *handler) undoOrphan(ctx context.Context, rec *journal.Record, s *record.Sandbox, req apply.Request) (apply.Response, error) {
 	if outcome, reason := h.orphaned(s); outcome != apply.Done {
 		return apply.Response{Outcome: outcome, Reason: reason}, nil
 	}
 	if _, err := h.undo(ctx, rec, false); err != nil {
-		return apply.Response{}, fmt.Errorf("sandbox %s: %w", o.Key, err)
+		return apply.Response{}, fmt.Errorf("sandbox %s: %w", req.Key, err)
 	}
-	h.logSweepError(h.sweep.Done(o.Key))
-	if err := removeCachedResult(o.ResultsDir, s); err != nil {
+	h.logSweepError(h.sweep.Done(req.Key))
+	if err := removeCachedResult(req.ResultsDir, s); err != nil {
 		h.log.warn(err.Error()) // a stale cache file is harmless
 	}
 	return apply.Response{Outcome: apply.Done, Reason: strings.Join(h.abandoned, "; ")}, nil

@@ -72,11 +72,11 @@ func (h *handler) startWaiter(task waiter.Task) error {
 }
 
 // restartWaiter replaces a killed process, for those of its interfaces that still have their names.
-func (h *handler) restartWaiter(s *record.Sandbox, o apply.Request) (apply.Response, error) {
+func (h *handler) restartWaiter(s *record.Sandbox, req apply.Request) (apply.Response, error) {
 	if outcome, reason := h.changeable(s); outcome != apply.Done {
 		return apply.Response{Outcome: outcome, Reason: reason}, nil
 	}
-	links := linksAt(s.Body.Sandbox.Netns, o.Silent)
+	links := linksAt(s.Body.Sandbox.Netns, req.Silent)
 	var ifNames []string
 	for i := range s.Attachments {
 		a := &s.Attachments[i]
@@ -90,7 +90,7 @@ func (h *handler) restartWaiter(s *record.Sandbox, o apply.Request) (apply.Respo
 	if len(ifNames) == 0 {
 		return apply.Response{Outcome: apply.Kept, Reason: "the interfaces were renamed or removed"}, nil
 	}
-	if err := h.startWaiter(waiter.Task{Key: o.Key, IfNames: ifNames}); err != nil {
+	if err := h.startWaiter(waiter.Task{Key: req.Key, IfNames: ifNames}); err != nil {
 		return apply.Response{}, fmt.Errorf("start weft-cni %s: %w", unsilenceCommand, err)
 	}
 	return apply.Response{Outcome: apply.Done}, nil

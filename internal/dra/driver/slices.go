@@ -121,17 +121,17 @@ func slicesSubject(driver string) string { return "slices of " + driver }
 
 // verifySlices checks the API server's slices after each publication and each helper error, such as a
 // failure to recreate a deleted slice.
-func (d *Driver) verifySlices(ctx context.Context, driver string, a *desiredSlices) {
+func (d *Driver) verifySlices(ctx context.Context, driver string, desired *desiredSlices) {
 	defer d.Report(slicesSubject(driver), nil)
 	var again <-chan time.Time
 	backoff := wake.Backoff{Min: verifyDelay, Max: maxVerifyDelay}
 	for {
 		select {
-		case <-a.changed:
+		case <-desired.changed:
 			again = time.After(verifyDelay)
 			backoff.Last = 0
 			continue
-		case <-a.failed:
+		case <-desired.failed:
 			if again == nil { // repeated errors must not postpone a pending check
 				again = time.After(verifyDelay)
 				backoff.Last = 0
@@ -147,7 +147,7 @@ func (d *Driver) verifySlices(ctx context.Context, driver string, a *desiredSlic
 		}
 		own, err := d.slicesOf(ctx, driver)
 		if err == nil {
-			if err = a.missing(own); err == nil {
+			if err = desired.missing(own); err == nil {
 				d.Report(slicesSubject(driver), nil)
 				continue
 			}

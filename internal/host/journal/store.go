@@ -41,7 +41,7 @@ type Salvage func(*CorruptError) (in Intent, phases []Phase, known bool)
 
 // Salvaging sets the function that replaces corrupt records. Replacement is atomic with the
 // quarantine. Call it before using the store.
-func (s *Store) Salvaging(f Salvage) { s.salvage = f }
+func (s *Store) Salvaging(salvage Salvage) { s.salvage = salvage }
 
 // Open opens the store for records of one kind, creating dir as PrivateDir does.
 func Open(dir, kind string) (*Store, error) {

@@ -27,9 +27,9 @@ func serviceCIDRConfig() watch.Config[*networkingv1.ServiceCIDR, []netip.Prefix]
 
 // trimServiceCIDR also keeps the ranges of an object that is being deleted, which lasts while Services
 // use it.
-func trimServiceCIDR(o *networkingv1.ServiceCIDR) *[]netip.Prefix {
+func trimServiceCIDR(cidr *networkingv1.ServiceCIDR) *[]netip.Prefix {
 	var ranges []netip.Prefix
-	for _, text := range o.Spec.CIDRs {
+	for _, text := range cidr.Spec.CIDRs {
 		if p, err := netip.ParsePrefix(text); err == nil { // the API server validates them
 			ranges = append(ranges, p.Masked())
 		}

@@ -34,17 +34,17 @@ type leader struct {
 }
 
 // lead reconciles until ctx ends, then waits for running workers.
-func (c *Controller) lead(ctx context.Context, l *store, kind nodeKind) error {
+func (c *Controller) lead(ctx context.Context, s *store, kind nodeKind) error {
 	q := workqueue.NewTypedRateLimitingQueueWithConfig(
 		workqueue.NewTypedItemExponentialFailureRateLimiter[key](firstRetry, lastRetry),
 		workqueue.TypedRateLimitingQueueConfig[key]{Name: "weft-operator"})
 	c.cfg.Log.InfoContext(ctx, "became leader", "workers", c.cfg.Workers)
-	w := &leader{Controller: c, store: l, queue: q, kind: kind}
-	l.begin(q)
+	w := &leader{Controller: c, store: s, queue: q, kind: kind}
+	s.begin(q)
 	var g errgroup.Group
 	g.Go(func() error {
 		for wake.Pause(ctx, c.cfg.Refresh) {
-			l.all()
+			s.all()
 		}
 		q.ShutDown()
 		return nil

@@ -24,9 +24,9 @@ import (
 )
 
 // syncReport creates or updates the VMI's VMINetworkReport if it is out of date.
-func (r *Reporter) syncReport(ctx context.Context, key string, vmi *v1.VirtualMachineInstance, w *trackedVM, v *evaluation) error {
+func (r *Reporter) syncReport(ctx context.Context, key string, vmi *v1.VirtualMachineInstance, vm *trackedVM, eval *evaluation) error {
 	old := cmp.Or(r.reports.Get(vmi.Namespace, vmi.Name), &v1alpha1.VMINetworkReport{})
-	if due := r.dueChange(key, vmi, w, v, old); due == unchanged {
+	if due := r.dueChange(key, vmi, vm, eval, old); due == unchanged {
 		return nil
 	}
 	// The cache may lag behind our last write, and lacks a report that another node wrote before a
@@ -42,45 +42,45 @@ func (r *Reporter) syncReport(ctx context.Context, key string, vmi *v1.VirtualMa
 		r.cfg.Written(err)
 		return fmt.Errorf("read VMINetworkReport: %w", err)
 	}
-	what := r.dueChange(key, vmi, w, v, old)
+	what := r.dueChange(key, vmi, vm, eval, old)
 	if what == unchanged {
 		return nil
 	}
-	err = request.Namespace(vmi.Namespace).Resource(v1alpha1.ReportResource).Body(desiredReport(vmi, v, old)).Do(ctx).Error()
+	err = request.Namespace(vmi.Namespace).Resource(v1alpha1.ReportResource).Body(desiredReport(vmi, eval, old)).Do(ctx).Error()
 	r.cfg.Written(err)
 	if apierrors.IsNotFound(err) {
 		err = fmt.Errorf("%w; check that the CRD from deploy/vmi/report is installed", err)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	w.writes.attempted(what, time.Now())
+	vm.writes.attempted(what, time.Now())
 	if err != nil {
 		return fmt.Errorf("write VMINetworkReport: %w", err)
 	}
-	w.writes.at = time.Now()
+	vm.writes.at = time.Now()
 	return nil
 }
 
 // dueChange returns the change to write now. If a change must wait, it requeues the VMI and
 // returns unchanged.
-func (r *Reporter) dueChange(key string, vmi *v1.VirtualMachineInstance, w *trackedVM, v *evaluation, old *v1alpha1.VMINetworkReport) change {
-	if inherited := r.inheritObserved(vmi, w, old); inherited {
-		r.queue.Add(key) // v lacks the addresses
+func (r *Reporter) dueChange(key string, vmi *v1.VirtualMachineInstance, vm *trackedVM, eval *evaluation, old *v1alpha1.VMINetworkReport) change {
+	if inherited := r.inheritObserved(vmi, vm, old); inherited {
+		r.queue.Add(key) // eval lacks the addresses
 		return unchanged
 	}
-	if equality.Semantic.DeepEqual(withoutCounters(old), withoutCounters(desiredReport(vmi, v, old))) {
+	if equality.Semantic.DeepEqual(withoutCounters(old), withoutCounters(desiredReport(vmi, eval, old))) {
 		return unchanged
 	}
-	what := max(minor, changeOf(snapshot.FromReport(old).Entries(), v.interfaces))
+	what := max(minor, changeOf(snapshot.FromReport(old).Entries(), eval.interfaces))
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	wait := w.writes.delay(what, time.Now())
-	inherited := w.writes.at.IsZero() && old.Status.Node == r.cfg.Node && metav1.IsControlledBy(old, vmi)
-	connected := v.Fault == "" && v.source.Domain.Agent == vmistatus.AgentConnected
+	wait := vm.writes.delay(what, time.Now())
+	inherited := vm.writes.at.IsZero() && old.Status.Node == r.cfg.Node && metav1.IsControlledBy(old, vmi)
+	connected := eval.Fault == "" && eval.source.Domain.Agent == vmistatus.AgentConnected
 	if inherited && !connected && !vmi.IsFinal() {
 		// After an agent restart, the pod cache and the guest agent's grace period start again.
 		// Wait them out, or each such report would change and then change back.
-		wait = max(wait, time.Until(w.started.Add(r.cfg.Times.Grace+r.cfg.Times.Fast)))
+		wait = max(wait, time.Until(vm.started.Add(r.cfg.Times.Grace+r.cfg.Times.Fast)))
 	}
 	if wait > 0 {
 		r.queue.AddAfter(key, wait)
@@ -89,12 +89,12 @@ func (r *Reporter) dueChange(key string, vmi *v1.VirtualMachineInstance, w *trac
 	return what
 }
 
-// desiredReport returns a copy of old, which may be empty, updated from v.
-func desiredReport(vmi *v1.VirtualMachineInstance, v *evaluation, old *v1alpha1.VMINetworkReport) *v1alpha1.VMINetworkReport {
+// desiredReport returns a copy of old, which may be empty, updated from eval.
+func desiredReport(vmi *v1.VirtualMachineInstance, eval *evaluation, old *v1alpha1.VMINetworkReport) *v1alpha1.VMINetworkReport {
 	report := old.DeepCopy()
 	report.Namespace = vmi.Namespace
 	report.Name = vmi.Name
-	metav1.SetMetaDataLabel(&report.ObjectMeta, v1alpha1.NodeLabel, v.Node)
+	metav1.SetMetaDataLabel(&report.ObjectMeta, v1alpha1.NodeLabel, eval.Node)
 	owner := metav1.NewControllerRef(vmi, v1.VirtualMachineInstanceGroupVersionKind)
 	owner.BlockOwnerDeletion = nil // setting it can require permission to update the VMI's finalizers
 	report.OwnerReferences = []metav1.OwnerReference{*owner}
@@ -103,45 +103,45 @@ func desiredReport(vmi *v1.VirtualMachineInstance, v *evaluation, old *v1alpha1.
 	if metav1.IsControlledBy(old, vmi) {
 		conditions = report.Status.Conditions
 	}
-	m := v.VM
+	m := eval.VM
 	if meta.IsStatusConditionFalse(conditions, v1alpha1.ConditionStatusAgrees) {
-		m.Differs = v.conflicts // they were already lasting before a restart or migration
+		m.Differs = eval.conflicts // they were already lasting before a restart or migration
 	}
 	if m.Fault != "" {
 		keepObserved(vmi, &m, old)
 	}
 	report.Status = m.ReportStatus()
-	meta.SetStatusCondition(&conditions, readableCondition(vmi, v))
+	meta.SetStatusCondition(&conditions, readableCondition(vmi, eval))
 	meta.SetStatusCondition(&conditions, agreesCondition(&m))
 	report.Status.Conditions = conditions
 	return report
 }
 
-func readableCondition(vmi *v1.VirtualMachineInstance, v *evaluation) metav1.Condition {
-	c := metav1.Condition{Type: v1alpha1.ConditionReadable, Status: metav1.ConditionFalse, Reason: reasonUnreadable, Message: v.Fault}
+func readableCondition(vmi *v1.VirtualMachineInstance, eval *evaluation) metav1.Condition {
+	c := metav1.Condition{Type: v1alpha1.ConditionReadable, Status: metav1.ConditionFalse, Reason: reasonUnreadable, Message: eval.Fault}
 	switch {
-	case v.Fault == "":
+	case eval.Fault == "":
 		c.Status = metav1.ConditionTrue
 		c.Reason = "DomainRead"
 	case !vmi.IsRunning():
 		c.Reason = "NotRunning"
 		c.Message = fmt.Sprintf("the VMI's phase is %s", vmi.Status.Phase)
-	case errors.Is(v.source.Err, errNoLauncher):
+	case errors.Is(eval.source.Err, errNoLauncher):
 		c.Reason = "NoLauncher"
 	}
 	return c
 }
 
-func agreesCondition(m *snapshot.VM) metav1.Condition {
+func agreesCondition(report *snapshot.VM) metav1.Condition {
 	c := metav1.Condition{Type: v1alpha1.ConditionStatusAgrees, Status: metav1.ConditionTrue, Reason: "NoLastingDifference"}
 	switch {
-	case m.Fault != "":
+	case report.Fault != "":
 		c.Status = metav1.ConditionUnknown
 		c.Reason = "Unreadable"
-	case len(m.Differs) > 0:
+	case len(report.Differs) > 0:
 		c.Status = metav1.ConditionFalse
 		c.Reason = reasonDiffers
-		c.Message = m.Differs[0]
+		c.Message = report.Differs[0]
 	}
 	return c
 }

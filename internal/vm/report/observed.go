@@ -39,12 +39,12 @@ type listener struct {
 
 // tappedNICs lists the NICs whose address only their packets can reveal. No other NIC pays for a packet
 // socket.
-func tappedNICs(vmi *v1.VirtualMachineInstance, v *evaluation) []tappedNIC {
+func tappedNICs(vmi *v1.VirtualMachineInstance, eval *evaluation) []tappedNIC {
 	var all []tappedNIC
 	for _, spec := range vmi.Spec.Domain.Devices.Interfaces {
-		nics := v.source.Domain.Interfaces
+		nics := eval.source.Domain.Interfaces
 		n := slices.IndexFunc(nics, func(n vmistatus.NIC) bool { return n.Name == spec.Name && n.Target != "" && n.LinkState == "up" })
-		unknown := slices.ContainsFunc(v.Interfaces, func(i snapshot.Interface) bool { return i.Name == spec.Name && i.LacksSource() })
+		unknown := slices.ContainsFunc(eval.Interfaces, func(i snapshot.Interface) bool { return i.Name == spec.Name && i.LacksSource() })
 		if n < 0 || !unknown || spec.Masquerade != nil {
 			continue
 		}
@@ -57,46 +57,46 @@ func tappedNICs(vmi *v1.VirtualMachineInstance, v *evaluation) []tappedNIC {
 
 // trackTaps starts and stops the VM's listeners. They do not need libvirt, so they continue while it
 // cannot be read.
-func (r *Reporter) trackTaps(ctx context.Context, key string, vmi *v1.VirtualMachineInstance, w *trackedVM, v *evaluation, running *sync.WaitGroup) {
-	if !r.cfg.ObservedAddresses || v.Fault != "" || v.source.Initial() {
+func (r *Reporter) trackTaps(ctx context.Context, key string, vmi *v1.VirtualMachineInstance, vm *trackedVM, eval *evaluation, running *sync.WaitGroup) {
+	if !r.cfg.ObservedAddresses || eval.Fault != "" || eval.source.Initial() {
 		return
 	}
-	wanted := tappedNICs(vmi, v)
+	wanted := tappedNICs(vmi, eval)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for nic, l := range w.listeners {
+	for nic, l := range vm.listeners {
 		if !slices.Contains(wanted, nic) {
 			l.stop()
-			delete(w.listeners, nic)
-			r.queue.Add(key) // v has its addresses
+			delete(vm.listeners, nic)
+			r.queue.Add(key) // eval has its addresses
 		}
 	}
 	for _, nic := range wanted {
-		if _, ok := w.listeners[nic]; ok {
+		if _, ok := vm.listeners[nic]; ok {
 			continue
 		}
 		ctx, stop := context.WithCancel(ctx)
 		l := &Listener{
-			Launcher: source.Launcher{Processes: r.processes, Pod: w.pod}, Tap: nic.tap, MAC: nic.mac,
+			Launcher: source.Launcher{Processes: r.processes, Pod: vm.pod}, Tap: nic.tap, MAC: nic.mac,
 			Changed: func() { r.queue.AddAfter(key, observedDelay) },
 		}
-		w.listeners[nic] = listener{l, stop}
+		vm.listeners[nic] = listener{l, stop}
 		running.Go(func() { l.Run(ctx) })
 	}
-	if slices.ContainsFunc(v.Interfaces, func(i snapshot.Interface) bool { return len(i.Observed) > 1 }) {
+	if slices.ContainsFunc(eval.Interfaces, func(i snapshot.Interface) bool { return len(i.Observed) > 1 }) {
 		r.queue.AddAfter(key, expiryPoll)
 	}
 }
 
-// addObserved adds what the VM's listeners know to m.
-func (r *Reporter) addObserved(w *trackedVM, m *snapshot.VM) {
+// addObserved adds what the VM's listeners know to report.
+func (r *Reporter) addObserved(vm *trackedVM, report *snapshot.VM) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for i := range m.Interfaces { // not in the map's order, which would reorder the warnings
-		for nic, l := range w.listeners {
-			if nic.name == m.Interfaces[i].Name {
+	for i := range report.Interfaces { // not in the map's order, which would reorder the warnings
+		for nic, l := range vm.listeners {
+			if nic.name == report.Interfaces[i].Name {
 				addresses, err := l.Addresses()
-				m.Observe(nic.name, addresses, err)
+				report.Observe(nic.name, addresses, err)
 			}
 		}
 	}
@@ -104,10 +104,10 @@ func (r *Reporter) addObserved(w *trackedVM, m *snapshot.VM) {
 
 // inheritObserved gives new listeners the addresses in the VMI's report, because an idle guest may send
 // nothing for a long time after an agent restart or a migration. It reports whether that added any.
-func (r *Reporter) inheritObserved(vmi *v1.VirtualMachineInstance, w *trackedVM, old *v1alpha1.VMINetworkReport) (added bool) {
+func (r *Reporter) inheritObserved(vmi *v1.VirtualMachineInstance, vm *trackedVM, old *v1alpha1.VMINetworkReport) (added bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for nic, l := range w.listeners {
+	for nic, l := range vm.listeners {
 		added = l.Inherit(observedIn(old, vmi, nic.name, net.HardwareAddr(nic.mac[:]).String())) || added
 	}
 	return added
@@ -115,12 +115,12 @@ func (r *Reporter) inheritObserved(vmi *v1.VirtualMachineInstance, w *trackedVM,
 
 // keepObserved copies the report's observed addresses to a VM that is unreadable, and so may not have
 // its listeners yet.
-func keepObserved(vmi *v1.VirtualMachineInstance, m *snapshot.VM, old *v1alpha1.VMINetworkReport) {
-	m.Interfaces = slices.Clone(m.Interfaces)
-	m.Warnings = slices.Clone(m.Warnings)
-	for _, i := range m.Interfaces {
+func keepObserved(vmi *v1.VirtualMachineInstance, report *snapshot.VM, old *v1alpha1.VMINetworkReport) {
+	report.Interfaces = slices.Clone(report.Interfaces)
+	report.Warnings = slices.Clone(report.Warnings)
+	for _, i := range report.Interfaces {
 		if len(i.Observed) == 0 {
-			m.Observe(i.Name, observedIn(old, vmi, i.Name, i.MAC), nil)
+			report.Observe(i.Name, observedIn(old, vmi, i.Name, i.MAC), nil)
 		}
 	}
 }

@@ -45,40 +45,40 @@ type problems map[problemKey]problem
 func (p problems) lasting(reason string) bool { return p[problemKey{reason: reason}].lasting }
 
 // currentProblems lists the VM's problems as if they had all started now.
-func (r *Reporter) currentProblems(vmi *v1.VirtualMachineInstance, v *evaluation, now time.Time) problems {
+func (r *Reporter) currentProblems(vmi *v1.VirtualMachineInstance, eval *evaluation, now time.Time) problems {
 	if !vmi.IsRunning() || vmi.DeletionTimestamp != nil {
 		return nil
 	}
-	if v.Fault != "" {
+	if eval.Fault != "" {
 		return problems{{reason: reasonUnreadable}: {
-			message: "Weft cannot read this VM from libvirt, so its interface data may be out of date: " + v.Fault,
+			message: "Weft cannot read this VM from libvirt, so its interface data may be out of date: " + eval.Fault,
 			due:     now.Add(r.cfg.Times.Grace),
 		}}
 	}
 	found := problems{}
 	due := now.Add(r.lastingAfter)
-	if len(v.conflicts) > 0 {
+	if len(eval.conflicts) > 0 {
 		found[problemKey{reason: reasonDiffers}] = problem{
-			message: "status.interfaces does not match the running VM: " + strings.Join(v.conflicts, "; "),
+			message: "status.interfaces does not match the running VM: " + strings.Join(eval.conflicts, "; "),
 			due:     due,
 		}
 	}
-	for _, w := range v.Problems() {
-		if v.source.State == source.Running {
+	for _, w := range eval.Problems() {
+		if eval.source.State == source.Running {
 			found[problemKey{reasonWarning, w.Code, w.Interface}] = problem{message: w.String(), due: due}
 		}
 	}
 	return found
 }
 
-// trackProblems updates w.problems and announces each problem once, when it becomes lasting.
-func (r *Reporter) trackProblems(ctx context.Context, key string, vmi *v1.VirtualMachineInstance, w *trackedVM, v *evaluation) {
+// trackProblems updates vm.problems and announces each problem once, when it becomes lasting.
+func (r *Reporter) trackProblems(ctx context.Context, key string, vmi *v1.VirtualMachineInstance, vm *trackedVM, eval *evaluation) {
 	now := time.Now()
-	current := r.currentProblems(vmi, v, now)
+	current := r.currentProblems(vmi, eval, now)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for k, p := range current {
-		if old, ok := w.problems[k]; ok {
+		if old, ok := vm.problems[k]; ok {
 			p.due = old.due
 			p.lasting = old.lasting
 		}
@@ -88,16 +88,16 @@ func (r *Reporter) trackProblems(ctx context.Context, key string, vmi *v1.Virtua
 			r.queue.AddAfter(key, p.due.Sub(now))
 		default:
 			p.lasting = true
-			r.queue.Add(key) // v was evaluated before this change
+			r.queue.Add(key) // eval was evaluated before this change
 			r.event(vmi, k.reason, p.message)
 			if k.reason == reasonUnreadable {
 				r.cfg.Log.WarnContext(ctx, "cannot read VM from libvirt; check the launcher pod, and that the agent has hostPID and SYS_PTRACE",
-					"vmi", key, "error", v.Fault)
+					"vmi", key, "error", eval.Fault)
 			}
 		}
 		current[k] = p
 	}
-	w.problems = current
+	vm.problems = current
 }
 
 func (r *Reporter) event(vmi *v1.VirtualMachineInstance, reason, message string) {

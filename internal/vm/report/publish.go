@@ -25,11 +25,11 @@ import (
 var errReverted = errors.New("KubeVirt's webhook reverted the write to status.interfaces, so Weft has stopped writing it; set vmi.mode to report")
 
 // publish writes want to the VMI's status.interfaces if it differs.
-func (r *Reporter) publish(ctx context.Context, key string, vmi *v1.VirtualMachineInstance, w *trackedVM, want []vmistatus.Interface) error {
+func (r *Reporter) publish(ctx context.Context, key string, vmi *v1.VirtualMachineInstance, vm *trackedVM, want []vmistatus.Interface) error {
 	what := changeOf(vmi.Status.Interfaces, want)
 	r.mu.Lock()
-	reverted := w.reverted
-	wait := w.writes.wait(vmi, what, time.Now())
+	reverted := vm.reverted
+	wait := vm.writes.wait(vmi, what, time.Now())
 	r.mu.Unlock()
 	switch {
 	case what == unchanged || reverted:
@@ -43,24 +43,24 @@ func (r *Reporter) publish(ctx context.Context, key string, vmi *v1.VirtualMachi
 	now := time.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	w.writes.attempted(what, now)
+	vm.writes.attempted(what, now)
 	switch {
 	case errors.Is(err, errReverted):
-		w.reverted = true
+		vm.reverted = true
 		r.event(vmi, reasonReverted, err.Error())
 		r.warnReverted.Do(func() { r.cfg.Log.WarnContext(ctx, "cannot publish VMI status", "vmi", key, "error", err) })
 		return nil
 	case apierrors.IsNotFound(err) || apierrors.IsInvalid(err) || apierrors.IsConflict(err):
-		w.writes.refused(now) // usually a concurrent change, which the watch will deliver
-		r.queue.AddAfter(key, w.writes.wait(vmi, what, now))
+		vm.writes.refused(now) // usually a concurrent change, which the watch will deliver
+		r.queue.AddAfter(key, vm.writes.wait(vmi, what, now))
 		return nil
 	case apierrors.IsForbidden(err) || apierrors.IsBadRequest(err): // RBAC or an admission webhook
-		w.writes.refused(now)
+		vm.writes.refused(now)
 		return err
 	case err != nil:
 		return err
 	}
-	w.writes.wrote(made, want, now)
+	vm.writes.wrote(made, want, now)
 	return nil
 }
 

@@ -113,13 +113,13 @@ func outline(data []byte) (name string, plugins []*netconf.Object) {
 	return o.Text("name"), o.Plugins()
 }
 
-// nested returns the Weft or Multus type in p, its "delegate" or its "delegates", or "".
-func nested(p *netconf.Object) string {
-	if kind := p.Text("type"); facts.IsMetaPlugin(kind) {
+// nested returns the Weft or Multus type in plugin, its "delegate" or its "delegates", or "".
+func nested(plugin *netconf.Object) string {
+	if kind := plugin.Text("type"); facts.IsMetaPlugin(kind) {
 		return kind
 	}
-	inner := p.Objects("delegates")
-	if raw, ok := p.Get("delegate"); ok {
+	inner := plugin.Objects("delegates")
+	if raw, ok := plugin.Get("delegate"); ok {
 		if o, err := netconf.ParseObject(raw); err == nil {
 			inner = append(inner, o)
 		}

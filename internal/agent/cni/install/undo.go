@@ -122,15 +122,15 @@ func (u *uninstall) undoEach(ctx context.Context, binary string, records []Attac
 }
 
 // undo runs the DEL of one record.
-func (u *uninstall) undo(ctx context.Context, place nsexec.Place, binary string, l Attached) error {
-	sb := l.Sandbox
+func (u *uninstall) undo(ctx context.Context, place nsexec.Place, binary string, attached Attached) error {
+	sb := attached.Sandbox
 	if sb.ContainerID == "" {
 		// The record is unreadable, but its key is <container ID>-<interface>.
-		i := strings.LastIndexByte(string(l.Key), '-')
+		i := strings.LastIndexByte(string(attached.Key), '-')
 		if i < 0 {
-			return l.Err
+			return attached.Err
 		}
-		sb.ContainerID, sb.IfName = string(l.Key[:i]), string(l.Key[i+1:])
+		sb.ContainerID, sb.IfName = string(attached.Key[:i]), string(attached.Key[i+1:])
 	}
 	_, err := runPlugin(ctx, place, []string{binary, apply.ByAgent}, u.delConf(),
 		"CNI_COMMAND=DEL", "CNI_CONTAINERID="+sb.ContainerID, "CNI_IFNAME="+sb.IfName,

@@ -92,24 +92,24 @@ func (q *queue) take(uid string) bool {
 }
 
 // done finishes a pod that next returned.
-func (q *queue) done(uid string, v requeue) {
+func (q *queue) done(uid string, when requeue) {
 	// This is deferred first, so that it runs after mu is unlocked. work holds its own lock while Pop takes mu,
 	// and taking them in the other order could deadlock.
 	defer q.work.Done(uid)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	switch it := q.items[uid]; {
-	case v.failed:
+	case when.failed:
 		it.failures++
-		delay := min(max(v.after, backoff(it.failures)), maxBackoff)
+		delay := min(max(when.after, backoff(it.failures)), maxBackoff)
 		it.notBefore = time.Now().Add(delay)
 		it.retry = time.AfterFunc(delay, func() { q.work.Add(uid) })
 	case it.dirty:
 		*it = item{since: time.Now(), dirty: true, urgent: it.urgent}
 	default:
 		delete(q.items, uid)
-		if v.recheck > 0 {
-			time.AfterFunc(v.recheck, func() { q.add(uid, false) })
+		if when.recheck > 0 {
+			time.AfterFunc(when.recheck, func() { q.add(uid, false) })
 		}
 	}
 }

@@ -28,7 +28,7 @@ type injected struct {
 }
 
 // pluginConf builds the stdin of plugin i.
-func pluginConf(n netconf.Network, i int, k injected) ([]byte, error) {
+func pluginConf(n netconf.Network, i int, keys injected) ([]byte, error) {
 	plugin := n.Plugins[i]
 	o, err := netconf.ParseObject(slices.Clone(plugin.Conf))
 	if err != nil {
@@ -40,16 +40,16 @@ func pluginConf(n netconf.Network, i int, k injected) ([]byte, error) {
 	if n.CNIVersion != "" {
 		o.Set("cniVersion", netconf.String(n.CNIVersion))
 	}
-	if k.prevResult != nil {
-		o.Set("prevResult", k.prevResult)
+	if keys.prevResult != nil {
+		o.Set("prevResult", keys.prevResult)
 	}
-	if args := capabilityArgs(plugin, k.runtimeConfig); args != nil {
+	if args := capabilityArgs(plugin, keys.runtimeConfig); args != nil {
 		o.Set("runtimeConfig", args)
 	}
-	if k.valid != nil {
-		o.Set("cni.dev/valid-attachments", k.valid)
+	if keys.valid != nil {
+		o.Set("cni.dev/valid-attachments", keys.valid)
 		// Some plugins read the name that an earlier CNI specification used.
-		o.Set("cni.dev/attachments", k.valid)
+		o.Set("cni.dev/attachments", keys.valid)
 	}
 	return o.Bytes(), nil
 }

@@ -205,18 +205,18 @@ func isObject(raw []byte) bool {
 	return json.Unmarshal(raw, &fields) == nil && fields != nil
 }
 
-// apply copies the result and the ADD's arguments from c. Files written before libcni 0.8 contain only
+// apply copies the result and the ADD's arguments from file. Files written before libcni 0.8 contain only
 // the result.
-func (a *Attachment) apply(c *resultFile) {
-	if isObject(c.Result) {
-		a.Result = c.Result
+func (a *Attachment) apply(file *resultFile) {
+	if isObject(file.Result) {
+		a.Result = file.Result
 	}
-	if c.Kind == "" {
+	if file.Kind == "" {
 		return
 	}
-	a.RuntimeConfig = c.Capability
-	pairs := make([]string, 0, len(c.Args))
-	for _, pair := range c.Args {
+	a.RuntimeConfig = file.Capability
+	pairs := make([]string, 0, len(file.Args))
+	for _, pair := range file.Args {
 		pairs = append(pairs, pair[0]+"="+pair[1])
 	}
 	a.Args = strings.Join(pairs, ";")
