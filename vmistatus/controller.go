@@ -236,6 +236,7 @@ func (m *podMatcher) interfaces() []Interface {
 			out = append(out, e)
 		}
 	}
+
 	for i := range m.vmi.Spec.Networks {
 		n := &m.vmi.Spec.Networks[i]
 		if e, had := m.previous(n.Name); had && n != m.primary && (n.Multus == nil || n.Multus.Default) {
@@ -248,6 +249,7 @@ func (m *podMatcher) interfaces() []Interface {
 			out = append(out, cloned(e))
 		}
 	}
+
 	if before := m.vmi.Status.Interfaces; m.primary == nil && len(before) > 0 && before[0].Name != "" {
 		if i := slices.IndexFunc(out, func(e Interface) bool { return e.Name == before[0].Name }); i > 0 {
 			first := out[i]

@@ -37,6 +37,7 @@ func (m *merger) limitSize(entries []entry) {
 	if size <= MaxStatus {
 		return
 	}
+
 	out := 0
 	for i := len(entries) - 1; i >= 0 && size > MaxStatus; i-- {
 		if entries[i].spec >= 0 {
@@ -47,6 +48,7 @@ func (m *merger) limitSize(entries []entry) {
 		r.Explain = append(r.Explain[:i], r.Explain[i+1:]...)
 		out++
 	}
+
 	cut := 0
 	for _, limit := range []int{8, 1} {
 		for i := len(r.Interfaces) - 1; i >= 0 && size > MaxStatus; i-- {
@@ -61,6 +63,7 @@ func (m *merger) limitSize(entries []entry) {
 			size += sizeOf(e)
 		}
 	}
+
 	if out+cut == 0 {
 		m.warn(SizeLimit, "", "the status exceeds the size limit, but all its interfaces are in the spec and were kept")
 		return

@@ -163,6 +163,7 @@ func (r *domainReader) addNIC(x *interfaceXML) {
 	if x.Alias != nil {
 		n.Name = strings.TrimPrefix(x.Alias.Name, "ua-")
 	}
+
 	if n.Name == "" {
 		r.skip("skipped the interface with MAC %q: it has no alias", clip(n.MAC))
 		return
@@ -171,6 +172,7 @@ func (r *domainReader) addNIC(x *interfaceXML) {
 		r.skip("skipped interface %s: the limit is %d", clip(n.Name), maxDevices)
 		return
 	}
+
 	if x.Target != nil {
 		n.Target = x.Target.Dev
 	}
@@ -262,6 +264,7 @@ func FromGuest(text []byte) ([]GuestInterface, error) {
 	if len(text) > maxGuestText {
 		return nil, fmt.Errorf("the guest reports too many interfaces or addresses: its reply has %d bytes, more than %d", len(text), maxGuestText)
 	}
+
 	text = bytes.TrimSpace(text)
 	if len(text) > 0 && text[0] == '{' {
 		var wrapped struct {
@@ -284,6 +287,7 @@ func FromGuest(text []byte) ([]GuestInterface, error) {
 	if bytes.Equal(text, []byte("null")) {
 		return nil, nil
 	}
+
 	guest := []GuestInterface{}
 	err := eachJSON(text, func(dec *json.Decoder) error {
 		if len(guest) == maxRecords {

@@ -89,6 +89,7 @@ func precedence(policy Policy, masquerade bool) table {
 	if policy == PodAuthoritative && masquerade {
 		addresses = sources{FromPod, FromMultus} // guest addresses behind NAT are unreachable
 	}
+
 	return table{
 		NICEntry: {
 			Name: {FromDomain}, MAC: {FromDomain}, Addresses: addresses, PodInterfaceName: before,

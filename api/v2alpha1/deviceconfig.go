@@ -233,6 +233,7 @@ func members(raw []byte) ([]member, error) {
 	if len(bytes.TrimSpace(raw)) == 0 {
 		return nil, &ParameterError{Text: "must not be empty; use {}"}
 	}
+
 	d := json.NewDecoder(bytes.NewReader(raw))
 	open, err := d.Token()
 	if err != nil {
@@ -241,6 +242,7 @@ func members(raw []byte) ([]member, error) {
 	if open != json.Delim('{') {
 		return nil, &ParameterError{Text: "must be a JSON object"}
 	}
+
 	var all []member
 	for d.More() {
 		key, err := d.Token()
@@ -253,6 +255,7 @@ func members(raw []byte) ([]member, error) {
 		}
 		all = append(all, m)
 	}
+
 	if _, err := d.Token(); err != nil {
 		return nil, syntaxError(err)
 	}

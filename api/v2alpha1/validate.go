@@ -152,6 +152,7 @@ func validatePools(at *field.Path, pools []DevicePool) field.ErrorList {
 	if len(pools) > MaxPools {
 		errs = append(errs, field.TooMany(at, len(pools), MaxPools))
 	}
+
 	names, links := map[string]bool{}, map[string]int{}
 	for i, p := range pools {
 		at := at.Index(i)
@@ -164,6 +165,7 @@ func validatePools(at *field.Path, pools []DevicePool) field.ErrorList {
 			errs = append(errs, field.Duplicate(at.Child("name"), p.Name))
 		}
 		names[p.Name] = true
+
 		if p.Filter == nil {
 			continue
 		}
@@ -171,6 +173,7 @@ func validatePools(at *field.Path, pools []DevicePool) field.ErrorList {
 		if p.Shared && !slices.Equal(p.Filter.DeviceManagers, []string{"rdma"}) {
 			errs = append(errs, field.Invalid(at.Child("shared"), true, "needs filter.deviceManagers: [rdma], because a link can be in only one pod"))
 		}
+
 		for j, link := range p.Filter.IfNames {
 			if first, seen := links[link]; !seen {
 				links[link] = i

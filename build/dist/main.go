@@ -51,6 +51,7 @@ func (r *release) run(platforms []string) error {
 	if err := os.MkdirAll(r.out, 0o755); err != nil {
 		return err
 	}
+
 	type artifact struct {
 		name  string
 		build func() ([]byte, error)
@@ -65,6 +66,7 @@ func (r *release) run(platforms []string) error {
 		name := "weft_" + r.version + "_" + strings.ReplaceAll(platform, "/", "_")
 		artifacts = append(artifacts, artifact{name + ".tar.gz", func() ([]byte, error) { return r.archive(name, platform) }})
 	}
+
 	for _, a := range artifacts {
 		data, err := a.build()
 		if err == nil {

@@ -27,6 +27,7 @@ func chart(files map[string][]byte) (map[string][]byte, error) {
 		}
 		paths = append(paths, found...)
 	}
+
 	copies := map[string][]byte{}
 	for _, path := range paths {
 		if filepath.Base(path) == "kustomization.yaml" {

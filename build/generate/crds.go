@@ -29,11 +29,13 @@ func crds(ctx context.Context) (map[string][]byte, error) {
 		return nil, err
 	}
 	defer os.RemoveAll(tmp) //nolint:errcheck // leftover temporary files are harmless
+
 	gen := filepath.Join(tmp, "controller-gen")
 	const tool = "sigs.k8s.io/controller-tools/cmd/controller-gen"
 	if err := runTool(ctx, "go", "build", "-C", "build/crds", "-mod=readonly", "-buildvcs=false", "-trimpath", "-o", gen, tool); err != nil {
 		return nil, err
 	}
+
 	files := map[string][]byte{}
 	component := map[string]string{"vminetworkreports.yaml": "vmi/report", "addressleases.yaml": "ipam"}
 	for _, apiDir := range []string{"api/v2alpha1", "api/v1alpha1"} {
@@ -41,6 +43,7 @@ func crds(ctx context.Context) (map[string][]byte, error) {
 		if err := runTool(ctx, gen, "object", "crd", "paths=./"+apiDir, "output:dir="+out); err != nil {
 			return nil, err
 		}
+
 		entries, err := os.ReadDir(out)
 		if err != nil {
 			return nil, err
@@ -59,6 +62,7 @@ func crds(ctx context.Context) (map[string][]byte, error) {
 			}
 		}
 	}
+
 	if len(files) != 6 {
 		return nil, fmt.Errorf("controller-gen wrote %d files, want four CRDs and two %s", len(files), deepcopy)
 	}

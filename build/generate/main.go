@@ -67,6 +67,7 @@ func generated(ctx context.Context) (map[string][]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	files, err := crds(ctx)
 	if err != nil {
 		return nil, err
@@ -85,6 +86,7 @@ func generated(ctx context.Context) (map[string][]byte, error) {
 	if files[readmeFile], err = readme(); err != nil {
 		return nil, err
 	}
+
 	for _, path := range mains {
 		dir := filepath.Dir(path)
 		deps, err := dependencies(ctx, "./"+dir)
@@ -93,6 +95,7 @@ func generated(ctx context.Context) (map[string][]byte, error) {
 		}
 		files[filepath.Join(dir, "deps.txt")] = deps
 	}
+
 	copies, err := chart(files)
 	if err != nil {
 		return nil, err

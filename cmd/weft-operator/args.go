@@ -78,22 +78,26 @@ func flagsOf(o *options) *flag.FlagSet {
 	flags := flag.NewFlagSet("weft-operator", flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	flags.Usage = func() {}
+
 	flags.BoolVar(&c.IPAM, "enable-ipam", false, "")
 	flags.BoolVar(&c.Placement, "enable-placement", false, "")
 	flags.BoolVar(&c.Services, "enable-services", false, "")
 	for _, name := range []string{"enable-network-driver", "enable-cilium-network-driver"} {
 		flags.BoolVar(&c.NetworkDriver, name, false, "")
 	}
+
 	flags.StringVar(&c.Kubeconfig, "kubeconfig", "", "")
 	flags.StringVar(&c.Namespace, "namespace", c.Namespace, "")
 	flags.StringVar(&c.MetricsAddress, "metrics-address", c.MetricsAddress, "")
 	flags.BoolVar(&c.PProf, "pprof", false, "")
 	flags.IntVar(&c.APIRate, "api-rate", c.APIRate, "")
+
 	flags.BoolVar(&c.LeaderElection, "leader-election", c.LeaderElection, "")
 	flags.DurationVar(&c.Lease, "lease", c.Lease, "")
 	flags.DurationVar(&c.PollInterval, "look", c.PollInterval, "")
 	flags.DurationVar(&c.DeletedNodeDelay, "deleted-node-delay", c.DeletedNodeDelay, "")
 	flags.DurationVar(&c.StickyReleaseDelay, "sticky-release-delay", c.StickyReleaseDelay, "")
+
 	w := &c.Webhook
 	flags.BoolVar(&w.Enabled, "webhook", false, "")
 	flags.BoolVar(&w.Pods, "webhook-pods", false, "")
@@ -102,6 +106,7 @@ func flagsOf(o *options) *flag.FlagSet {
 	flags.StringVar(&w.Secret, "webhook-secret", w.Secret, "")
 	flags.StringVar(&w.Configuration, "webhook-configuration", w.Configuration, "")
 	flags.DurationVar(&w.CertificateLifetime, "certificate-life", w.CertificateLifetime, "")
+
 	flags.TextVar(&o.level, "log-level", slog.LevelInfo, "")
 	flags.StringVar(&o.format, "log-format", "json", "")
 	flags.BoolVar(&o.version, "version", false, "")

@@ -69,6 +69,7 @@ func (o *topOptions) run(cmd *cobra.Command, _ []string) error {
 	case o.interval < minInterval:
 		return cli.Usagef("--interval %s is less than %s", o.interval, minInterval)
 	}
+
 	if o.socket == "" {
 		if _, err := os.Stat(filepath.Dir(defaultSocket)); errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("no agent on this machine (%w); run top on a node or in the agent's pod, or set --socket", err)
@@ -76,6 +77,7 @@ func (o *topOptions) run(cmd *cobra.Command, _ []string) error {
 	}
 	client := debug.NewClient(cmp.Or(o.socket, defaultSocket))
 	defer client.Close()
+
 	if o.once {
 		ctx, cancel := context.WithTimeout(cmd.Context(), topTimeout)
 		defer cancel()
@@ -85,6 +87,7 @@ func (o *topOptions) run(cmd *cobra.Command, _ []string) error {
 		}
 		return write(cmd.OutOrStdout(), o.output, state, func(w io.Writer) error { return top.Write(w, state) }, false)
 	}
+
 	out, ok := cmd.OutOrStdout().(*os.File)
 	if !ok {
 		return cli.Usagef("top needs a terminal: use --once")

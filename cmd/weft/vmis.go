@@ -114,6 +114,7 @@ func (s *sources) record(cmd *cobra.Command, args []string, file string) (*bundl
 	if err != nil {
 		return nil, cli.Usagef("invalid VMI name %q: use NAMESPACE/NAME", args[0])
 	}
+
 	ctx, cancel := s.context(cmd)
 	defer cancel()
 	agent := debug.NewClient(cmp.Or(s.socket, defaultSocket))
@@ -122,6 +123,7 @@ func (s *sources) record(cmd *cobra.Command, args []string, file string) (*bundl
 	if err != nil {
 		return nil, err
 	}
+
 	b, err := bundle.Parse(text)
 	if err != nil {
 		return nil, fmt.Errorf("parse the agent's bundle: %w", err)

@@ -69,6 +69,7 @@ func (p *parser) ranges(k *keys) {
 	if !p.fits("ipam.ipRanges", len(k.IPRanges), maxAddresses) || !p.fits("ipam.ranges", len(k.RangeSets), maxAddresses) {
 		return
 	}
+
 	sets := p.nestedSets(k)
 	var shared limits
 	switch {
@@ -80,6 +81,7 @@ func (p *parser) ranges(k *keys) {
 	default:
 		shared = p.sharedLimits(top)
 	}
+
 	all := slices.Concat(sets...)
 	for _, e := range all {
 		e.Part = p.bounds(e, shared)
@@ -91,6 +93,7 @@ func (p *parser) ranges(k *keys) {
 		}
 	}
 	p.checkShared(shared, gateway, all)
+
 	unusable := p.unusable(top, all)
 	for _, set := range sets {
 		p.addRange(set, unusable)
@@ -186,6 +189,7 @@ func (p *parser) unusable(top *element, all []*element) Set {
 	for _, a := range p.Static {
 		out = append(out, only(a.Address.Addr()))
 	}
+
 	lists := all
 	if !slices.Contains(all, top) {
 		lists = append([]*element{top}, all...)
@@ -197,6 +201,7 @@ func (p *parser) unusable(top *element, all []*element) Set {
 		}
 	}
 	subnets := NewSet(spans...)
+
 	for _, e := range lists {
 		for i := 0; i < len(e.Exclude) && p.fits(e.at+"exclude", len(e.Exclude), maxExcludes); i++ {
 			text := e.Exclude[i]
@@ -222,6 +227,7 @@ func (p *parser) addRange(set []*element, unusable Set) {
 	if len(set) == 0 || slices.ContainsFunc(set, func(e *element) bool { return !e.Part.Subnet.IsValid() }) {
 		return // the parser has already reported the empty set or the invalid subnet
 	}
+
 	field := set[0].field()
 	members := make([]member, len(set))
 	for i, e := range set {
@@ -234,10 +240,12 @@ func (p *parser) addRange(set []*element, unusable Set) {
 			p.errorf(e.field(), "overlaps an earlier range in its list")
 		}
 	}
+
 	r, bounds := joinMembers(members)
 	available := bounds.Subtract(unusable)
 	routers := addressesOf(p.Routers)
 	r.Usable = available.Subtract(routers)
+
 	const empty = "has no usable address: exclude, addresses, gateways and next hops cover all of %s"
 	if len(r.Usable) == 0 {
 		p.errorf(field, empty, bounds)
@@ -250,6 +258,7 @@ func (p *parser) addRange(set []*element, unusable Set) {
 	if i := slices.IndexFunc(p.Ranges, func(o Range) bool { return len(Set(o.Usable).Intersect(r.Usable)) > 0 }); i >= 0 {
 		p.warnf(field, "overlaps %s; an interface gets one address from each range", p.Fields[i])
 	}
+
 	p.Ranges = append(p.Ranges, r)
 	p.Fields = append(p.Fields, field)
 	p.members = append(p.members, members)

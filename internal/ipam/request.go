@@ -30,6 +30,7 @@ func (c *Config) Request(ips, gateways []string, routers ...Router) (Request, er
 	if len(ips) > maxAddresses {
 		return Request{}, fmt.Errorf("requests %d addresses, at most %d are allowed", len(ips), maxAddresses)
 	}
+
 	var named []Router
 	for _, text := range gateways {
 		gateway := parseAddr(strings.TrimSpace(text))
@@ -42,6 +43,7 @@ func (c *Config) Request(ips, gateways []string, routers ...Router) (Request, er
 	for i, v := range r.Ranges {
 		r.Ranges[i].Usable = Set(v.Usable).Subtract(addressesOf(routers))
 	}
+
 	for _, text := range ips {
 		if err := r.addRequested(strings.TrimSpace(text), slices.Concat(c.onHost, routers), c); err != nil {
 			return Request{}, err
@@ -75,6 +77,7 @@ func (r *Request) addRequested(text string, routers []Router, c *Config) error {
 	if !a.IsValid() {
 		return fmt.Errorf(notAddr, quote(text))
 	}
+
 	if err := c.checkNode(a); err != nil {
 		return err
 	}
@@ -84,6 +87,7 @@ func (r *Request) addRequested(text string, routers []Router, c *Config) error {
 	if i := slices.IndexFunc(c.nextHops, func(s Set) bool { return s.Contains(a) }); i >= 0 {
 		r.Ranges[i].Usable = NewSet(append([]Interval{only(a)}, r.Ranges[i].Usable...)...)
 	}
+
 	free := slices.IndexFunc(r.Ranges, func(v Range) bool { return v.Contains(a) && !v.Requested.IsValid() })
 	taken := slices.IndexFunc(r.Ranges, func(v Range) bool { return v.Contains(a) })
 	switch {

@@ -70,6 +70,7 @@ func (c Config) validate() error {
 	invalid := func(field, text string, args ...any) {
 		errs = append(errs, fmt.Errorf("flag --"+field+": "+text, args...))
 	}
+
 	names := map[string]string{"namespace": c.Namespace}
 	if c.Webhook.Enabled {
 		names["webhook-service"], names["webhook-secret"] = c.Webhook.Service, c.Webhook.Secret
@@ -91,6 +92,7 @@ func (c Config) validate() error {
 			invalid(field, "%q is not a valid Kubernetes object name", name)
 		}
 	}
+
 	if c.APIRate < 1 || c.APIRate > maxRate {
 		invalid("api-rate", "%d is not between 1 and %d", c.APIRate, maxRate)
 	}

@@ -106,10 +106,12 @@ func run() (status int, err error) {
 	if command == "VERSION" {
 		return 0, answer(map[string]any{"cniVersion": "1.1.0", "supportedVersions": versions()})
 	}
+
 	var c config
 	if err := json.Unmarshal(stdin, &c); err != nil {
 		return 0, fmt.Errorf("decode configuration: %w", err)
 	}
+
 	e := event{
 		Command: command, ContainerID: os.Getenv("CNI_CONTAINERID"), IfName: os.Getenv("CNI_IFNAME"),
 		Netns: os.Getenv("CNI_NETNS"), Args: os.Getenv("CNI_ARGS"), Path: os.Getenv("CNI_PATH"),
@@ -121,6 +123,7 @@ func run() (status int, err error) {
 	if err := e.write(c.Log); err != nil {
 		return 0, err
 	}
+
 	status, child, err := c.perform(command, e)
 	e.Stdin = ""
 	e.Env = nil

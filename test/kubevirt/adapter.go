@@ -54,6 +54,7 @@ func convert(domain *api.Domain) *vmistatus.Domain {
 		}
 		d.Interfaces = append(d.Interfaces, nic)
 	}
+
 	for _, h := range domain.Spec.Devices.HostDevices {
 		if h.Alias == nil {
 			continue
@@ -62,6 +63,7 @@ func convert(domain *api.Domain) *vmistatus.Domain {
 			d.HostDevices = append(d.HostDevices, vmistatus.HostDevice{Name: name})
 		}
 	}
+
 	for _, g := range domain.Status.Interfaces {
 		d.Guest = append(d.Guest, vmistatus.GuestInterface{Name: g.InterfaceName, MAC: g.Mac, IPs: g.IPs})
 	}

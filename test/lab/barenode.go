@@ -47,12 +47,14 @@ func (cp *ControlPlane) StartBareNode(ctx context.Context, o BareOptions) (*Bare
 	if os.Geteuid() != 0 {
 		return nil, errors.New("start node: must run as root")
 	}
+
 	config := cp.Config()
 	config.QPS, config.ContentType = -1, runtime.ContentTypeProtobuf
 	client, err := kubernetes.NewForConfig(config)
 	if err != nil {
 		return nil, err
 	}
+
 	n := &BareNode{Client: client}
 	if n.Node, err = cp.newNode("", nil); err != nil {
 		return nil, err

@@ -60,6 +60,7 @@ func makeCgroup(name string) error {
 				return err
 			}
 		}
+
 		// A v1 cpuset accepts no processes until these are set.
 		for _, f := range []string{"cpuset.cpus", "cpuset.mems"} {
 			value, err := os.ReadFile(filepath.Join(h, f))

@@ -36,6 +36,7 @@ func (cp *ControlPlane) StartCiliumMachine(ctx context.Context, name string, tai
 	if err != nil {
 		return nil, fmt.Errorf("%w; install the Debian package %s", err, clang)
 	}
+
 	files := map[string]string{}
 	if err := addIPTables(ctx, files); err != nil {
 		return nil, err
@@ -61,11 +62,13 @@ func (cp *ControlPlane) StartCiliumMachine(ctx context.Context, name string, tai
 	if err != nil {
 		return nil, err
 	}
+
 	// Cilium's operator would create these. The agent needs it for nothing else here.
 	crds := filepath.Join(source, "pkg/k8s/apis/cilium.io/client/crds")
 	if _, err := cp.Kubectl(ctx, "", "apply", "--server-side", "--recursive", "--filename="+crds); err != nil {
 		return nil, err
 	}
+
 	n, err := cp.launchMachine(ctx, name, &machine{
 		memory: 4096, files: files,
 		modules: []string{

@@ -121,6 +121,7 @@ func Namespace(tb testing.TB) string {
 	if _, err := namespaces.Create(tb.Context(), ns, metav1.CreateOptions{}); err != nil {
 		tb.Fatal(err)
 	}
+
 	tb.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(tb.Context()), readyTimeout)
 		defer cancel()
@@ -138,6 +139,7 @@ func Namespace(tb testing.TB) string {
 			tb.Errorf("wait for the deletion of namespace %s: %v", ns.Name, err)
 		}
 	})
+
 	if cp.options.Controllers {
 		waitForAccount(tb, client, ns.Name)
 	}

@@ -72,6 +72,7 @@ func (cp *ControlPlane) SlowWrites(ctx context.Context, delay time.Duration) (en
 	if err != nil {
 		return nil, err
 	}
+
 	manifest := fmt.Sprintf(slowWebhook, url, base64.StdEncoding.EncodeToString(authority))
 	if _, err := cp.Kubectl(ctx, manifest, "apply", "--validate=false", "--filename=-"); err != nil {
 		return nil, errors.Join(err, stop())
@@ -80,6 +81,7 @@ func (cp *ControlPlane) SlowWrites(ctx context.Context, delay time.Duration) (en
 		_, err := cp.Kubectl(context.WithoutCancel(ctx), manifest, "delete", "--filename=-")
 		return errors.Join(err, stop())
 	}
+
 	loading, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	if err := poll(loading, func() error {

@@ -34,6 +34,7 @@ func (cp *ControlPlane) RestoreEtcd(ctx context.Context) error {
 		}
 		restore = fmt.Sprintf("%q snapshot restore snapshot --data-dir=etcd", cp.kube.Path(tool))
 	}
+
 	for _, name := range []string{ControllerManager, Scheduler, APIServer, Etcd} {
 		if err := cp.End(ctx, name, syscall.SIGKILL); err != nil {
 			return err
@@ -42,6 +43,7 @@ func (cp *ControlPlane) RestoreEtcd(ctx context.Context) error {
 	if err := cp.inData(ctx, "rm -r etcd && "+restore+" && rm -r snapshot"); err != nil {
 		return err
 	}
+
 	for _, step := range []func(context.Context) error{cp.startEtcd, cp.startAPI, cp.startControllers} {
 		if err := step(ctx); err != nil {
 			return err

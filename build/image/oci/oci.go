@@ -98,6 +98,7 @@ func (a *Archive) addImage(image Image, forDocker bool) (Descriptor, error) {
 	if err != nil {
 		return Descriptor{}, err
 	}
+
 	manifest, err := jsonBlob(map[string]any{
 		"schemaVersion": 2,
 		"mediaType":     typeManifest,
@@ -107,6 +108,7 @@ func (a *Archive) addImage(image Image, forDocker bool) (Descriptor, error) {
 	if err != nil {
 		return Descriptor{}, err
 	}
+
 	if forDocker {
 		a.docker = append(a.docker, dockerManifest{config.path(), []string{layer.path()}, []string{image.Name}})
 	}

@@ -113,6 +113,7 @@ func parseAnswer(code int, b []byte, out any) error {
 		}
 		return fmt.Errorf("HTTP %d: %.512q", code, f.Error)
 	}
+
 	// Check the version first, because the rest of another version may not decode.
 	var v struct{ Version int }
 	if err := json.Unmarshal(b, &v); err != nil {
@@ -121,6 +122,7 @@ func parseAnswer(code int, b []byte, out any) error {
 	if v.Version != Version {
 		return fmt.Errorf("the agent uses debug API version %d but this command uses %d; use weft from the agent's release", v.Version, Version)
 	}
+
 	var head Head
 	if err := cmp.Or(json.Unmarshal(b, &head), json.Unmarshal(b, out)); err != nil {
 		return fmt.Errorf("invalid JSON response: %w", err)

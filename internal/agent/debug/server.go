@@ -121,6 +121,7 @@ func (s *Server) handler() http.Handler {
 			s.send(w, route(r, Head{Version: Version, Node: s.view.Node().Name, Now: s.now()}))
 		})
 	}
+
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err, denied := r.Context().Value(peerKey{}).(error); denied {
 			s.log.WarnContext(r.Context(), "denied access to the debug socket", "error", err)

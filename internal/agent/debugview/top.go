@@ -76,6 +76,7 @@ func attachmentProgress(sandboxes []*recordwatch.Sandbox) ([]debug.Count, []debu
 			all = append(all, m)
 		}
 	}
+
 	slices.SortStableFunc(all, func(a, b debug.Progress) int {
 		switch doneA, doneB := a.Phase == debug.PhaseDone, b.Phase == debug.PhaseDone; {
 		case doneA && doneB:

@@ -46,11 +46,13 @@ func (m *Metrics) Observe(src Sources) {
 		}
 	})
 	read("weft_records", "Attachment records on this node.", byLabel(src.Records), "state")
+
 	read("weft_reconcile_pending", "Pods waiting for a network-status update.",
 		func(emit prom.Emit) { n, _ := src.Reconcile(); emit(float64(n)) })
 	read("weft_reconcile_lag_seconds", "Longest current wait for a network-status update.",
 		func(emit prom.Emit) { _, oldest := src.Reconcile(); emit(oldest.Seconds()) })
 	read("weft_status_writes_total", "Writes of network-status.", byLabel(src.StatusWrites), "outcome")
+
 	read("weft_orphans_total", "Attempts to clean up sandboxes that never received a CNI DEL.", byLabel(src.Orphans), "outcome")
 	read("weft_hotplug_total", "Number of attempts to apply a changed networks annotation to a running pod.", byLabel(src.Plugs), "outcome")
 	read("weft_unattached_pods", "Running pods that request networks and that neither Weft nor Multus attached.",
@@ -59,6 +61,7 @@ func (m *Metrics) Observe(src Sources) {
 		func(emit prom.Emit) { n, _ := src.Lost(); emit(float64(n)) })
 	read("weft_interface_losses_total", "Times a running pod lost a secondary interface.",
 		func(emit prom.Emit) { _, n := src.Lost(); emit(float64(n)) })
+
 	read("weft_apiserver_requests_total", "Requests to the API server.", func(emit prom.Emit) {
 		for request, n := range src.APIRequests() {
 			verb, resource, _ := strings.Cut(request, " ")

@@ -133,6 +133,7 @@ func (t *teardown) reconcile(ctx context.Context, podUID string, d detacher) (fi
 		err := t.detach(ctx, s.Key, end, d)
 		first = cmp.Or(first, err)
 	}
+
 	for key, end := range seen {
 		if present[key] {
 			continue
@@ -143,6 +144,7 @@ func (t *teardown) reconcile(ctx context.Context, podUID string, d detacher) (fi
 		}
 		delete(seen, key)
 	}
+
 	if len(seen) == 0 {
 		delete(t.seen, podUID)
 	}

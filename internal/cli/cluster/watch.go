@@ -27,6 +27,7 @@ func Watch(ctx context.Context, client *rest.Client, draw func(*Cache) error) er
 	var watches sync.WaitGroup
 	defer watches.Wait()
 	defer stop(nil)
+
 	c := &Cache{client: client, changed: wake.New(), lists: map[string]map[string]rest.Object{}}
 	c.start = func(q rest.Query, version string) {
 		watches.Go(func() {
@@ -35,6 +36,7 @@ func Watch(ctx context.Context, client *rest.Client, draw func(*Cache) error) er
 			}
 		})
 	}
+
 	limit := time.NewTicker(redrawInterval)
 	defer limit.Stop()
 	for watching.Err() == nil {
@@ -47,6 +49,7 @@ func Watch(ctx context.Context, client *rest.Client, draw func(*Cache) error) er
 		case <-watching.Done():
 		}
 	}
+
 	err := context.Cause(watching)
 	if ctx.Err() == nil {
 		return err

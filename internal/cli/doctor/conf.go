@@ -133,6 +133,7 @@ func (d *NodeDoctor) checkPrimary() {
 	case d.state != nil:
 		path = d.state.State.Conf.Primary
 	}
+
 	if path == "" {
 		switch {
 		case d.Own == nil:
@@ -143,6 +144,7 @@ func (d *NodeDoctor) checkPrimary() {
 		}
 		return
 	}
+
 	const remedy = "check the primary CNI plugin's pod; Weft reports the network as not ready until this file is valid"
 	b, err := d.FS.ReadFile(path)
 	if err != nil {

@@ -53,6 +53,7 @@ func (d *NodeDoctor) checkCRDs(ctx context.Context) {
 	if d.API == nil {
 		return // checkPermissions reports the missing kubeconfig
 	}
+
 	check := checks.Definitions
 	fine := 0
 	for _, of := range []struct{ kind, resource string }{
@@ -79,6 +80,7 @@ func (d *NodeDoctor) checkCRDs(ctx context.Context) {
 			}
 		}
 	}
+
 	if fine > 0 {
 		d.OK(check, "%s of the network driver, with conditions", output.Count(fine, "CRD"))
 	}

@@ -166,6 +166,7 @@ func (n *NIC) WriteTable(w io.Writer) error {
 	if !n.IOMMU {
 		iommu = "no (VFs cannot be bound to vfio-pci)"
 	}
+
 	p := output.Page{W: w}
 	p.Table([][]string{
 		{"kernel:", n.Kernel},
@@ -180,6 +181,7 @@ func (n *NIC) WriteTable(w io.Writer) error {
 		{"IOMMU:", iommu},
 		{"virtual functions:", n.counts()},
 	})
+
 	rows := [][]string{{"VF", "PCI ADDRESS", "DRIVER", "INTERFACE", "IOMMU GROUP", "MAC", "VLAN", "QOS", "TRUST", "SPOOF CHECK"}}
 	for _, vf := range n.VFs {
 		rows = append(rows, []string{
@@ -191,6 +193,7 @@ func (n *NIC) WriteTable(w io.Writer) error {
 		p.Line("")
 		p.Table(rows)
 	}
+
 	p.List("\nErrors:", n.Problems)
 	return p.Err
 }

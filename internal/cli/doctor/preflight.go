@@ -28,6 +28,7 @@ import (
 // preflight checks a cluster that has no agents.
 func (d *ClusterDoctor) preflight(ctx context.Context) {
 	d.Info(checks.Install, "no weft-agent pod exists; checking whether Weft can be installed")
+
 	byRuntime := map[string][]string{}
 	byPlatform := map[string][]string{}
 	byKubelet := map[string][]string{}
@@ -42,6 +43,7 @@ func (d *ClusterDoctor) preflight(ctx context.Context) {
 			byPlatform[name] = append(byPlatform[name], node.Name)
 		}
 	}
+
 	for _, v := range slices.Sorted(maps.Keys(byKubelet)) {
 		d.checkKubelet(v, output.Some(byKubelet[v]))
 	}
@@ -55,6 +57,7 @@ func (d *ClusterDoctor) preflight(ctx context.Context) {
 	for _, name := range slices.Sorted(maps.Keys(byPlatform)) {
 		d.Add(ResultInfo, checks.Platform, "detected "+name+" on "+output.Some(byPlatform[name]), platformRemedy(name))
 	}
+
 	d.checkInstallPermissions(ctx)
 }
 

@@ -34,6 +34,7 @@ func (d *NodeDoctor) checkPermissions(ctx context.Context) {
 		d.Skip("the agent's RBAC permissions (needs --kubeconfig)")
 		return
 	}
+
 	var user string
 	var groups []string
 	subject := "the kubeconfig's account"
@@ -42,6 +43,7 @@ func (d *NodeDoctor) checkPermissions(ctx context.Context) {
 		subject = "service account " + d.ServiceAccount
 		groups = []string{"system:serviceaccounts", "system:serviceaccounts:" + namespace, "system:authenticated"}
 	}
+
 	var missing []string
 	all := agentPermissions()
 	for _, a := range all {
@@ -54,6 +56,7 @@ func (d *NodeDoctor) checkPermissions(ctx context.Context) {
 			missing = append(missing, a.String())
 		}
 	}
+
 	if len(missing) > 0 {
 		d.Add(ResultFault, checks.Rights, subject+" lacks RBAC permissions: "+strings.Join(missing, ", "),
 			"apply deploy/rbac.yaml, or bind its ClusterRole to the account")

@@ -53,6 +53,7 @@ func (d *ClusterDoctor) checkRemoval() (everywhere bool) {
 			waiting, example = append(waiting, node.Name), agent
 		}
 	}
+
 	switch {
 	case len(waiting) > 0:
 		d.Add(ResultWarn, checks.Removal, "Weft is being removed, so it attaches no new pods; pods still need it on "+output.Some(waiting),
@@ -64,6 +65,7 @@ func (d *ClusterDoctor) checkRemoval() (everywhere bool) {
 	default:
 		return everywhere
 	}
+
 	if len(unreached) > 0 {
 		d.Add(ResultWarn, checks.Removal, "the removal does not reach "+output.Some(unreached)+", where no agent runs",
 			"if Weft ever ran there, select those nodes again before helm uninstall: docs/operations/remove.md#nodes-without-an-agent")

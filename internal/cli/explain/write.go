@@ -58,6 +58,7 @@ func (e *Explanation) verdict() *Diagnosis {
 func (d *Diagnosis) writeVerdict(p *output.Page) {
 	const errorLabel = "  Error:"
 	p.Line("Pod %s %s.", d.Pod, d.State)
+
 	var rows [][]string
 	for _, e := range d.interfaces {
 		rows = append(rows, []string{"  " + e.Interface, e.Name, strings.Join(e.IPs, ", ")})
@@ -75,6 +76,7 @@ func (d *Diagnosis) writeVerdict(p *output.Page) {
 	for _, text := range d.Leases {
 		rows = append(rows, []string{"  Lease:", text})
 	}
+
 	for i, line := range output.Align(rows) {
 		if rows[i][0] == errorLabel {
 			p.Wrap(line, len(line)-len(output.Cell(rows[i][1])))
@@ -82,6 +84,7 @@ func (d *Diagnosis) writeVerdict(p *output.Page) {
 			p.Line("%s", line)
 		}
 	}
+
 	for _, text := range d.Warnings {
 		p.Wrap("  warning: "+text, len("  warning: "))
 	}

@@ -58,6 +58,7 @@ func (l *AddressList) addPod(pod *corev1.Pod) {
 	if pod.Spec.HostNetwork || facts.Finished(pod.Status.Phase) {
 		return
 	}
+
 	a := Address{Kind: "pod", Node: pod.Spec.NodeName}
 	if pod.Annotations[corev1.MirrorPodAnnotationKey] == "" { // a static pod outlives the UID of its mirror
 		a.podUID = string(pod.UID)
@@ -67,6 +68,7 @@ func (l *AddressList) addPod(pod *corev1.Pod) {
 			a.workload = "vmi " + pod.Namespace + "/" + owner.Name
 		}
 	}
+
 	entries, err := netstatus.Parse(pod.Annotations)
 	if err != nil {
 		l.skip(fmt.Sprintf("secondary addresses of pod %s/%s", pod.Namespace, pod.Name), "its network-status annotation is invalid")
@@ -83,6 +85,7 @@ func (l *AddressList) addPod(pod *corev1.Pod) {
 			l.add(a, &pod.ObjectMeta, "", []string{ip.IP})
 		}
 	}
+
 	for _, e := range entries {
 		a.Network, a.Interface = e.Name, e.Interface
 		l.add(a, &pod.ObjectMeta, e.MAC, e.IPs)
@@ -181,6 +184,7 @@ func (l *AddressList) addVMI(v *addressedVMI, report *snapshot.VM) {
 	if facts.Finished(v.Status.Phase) {
 		return
 	}
+
 	networks := map[string]string{}
 	for _, n := range v.Spec.Networks {
 		nad := n.Multus.NetworkName
@@ -189,6 +193,7 @@ func (l *AddressList) addVMI(v *addressedVMI, report *snapshot.VM) {
 		}
 		networks[n.Name] = nad
 	}
+
 	observed := slices.DeleteFunc(report.Interfaces, func(o snapshot.Interface) bool { return len(o.Observed) == 0 })
 	for _, i := range v.Status.Interfaces {
 		if len(i.IPAddresses) == 0 {
@@ -203,6 +208,7 @@ func (l *AddressList) addVMI(v *addressedVMI, report *snapshot.VM) {
 		a := Address{Kind: "vmi", Network: networks[i.Name], Interface: cmp.Or(i.InterfaceName, i.Name), Node: v.Status.NodeName}
 		l.add(a, &v.Metadata, i.MAC, i.IPAddresses)
 	}
+
 	for _, o := range observed {
 		a := Address{Kind: "vmi", Network: networks[o.Name], Interface: o.Name, Node: v.Status.NodeName, Observed: true}
 		l.add(a, &v.Metadata, o.MAC, o.Observed)

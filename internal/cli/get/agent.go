@@ -92,11 +92,13 @@ func (s *NodeState) WriteTable(w io.Writer) error {
 		ready = "not ready"
 	}
 	p.Line("node %s  %s", n.Name, ready)
+
 	rows := [][]string{}
 	for _, c := range n.Conditions {
 		rows = append(rows, []string{"  " + c.Name, output.YesNo(c.OK), output.Age(s.Now, c.Since), output.OneLine(c.Why)})
 	}
 	p.Table(rows)
+
 	published := "published"
 	if n.Conf.Disabled {
 		published = "disabled"

@@ -158,6 +158,7 @@ func Devices(ctx context.Context, api lister) (*DeviceList, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	taken := map[string]string{}
 	for _, o := range claims {
 		for _, r := range results(o) {
@@ -166,6 +167,7 @@ func Devices(ctx context.Context, api lister) (*DeviceList, error) {
 			}
 		}
 	}
+
 	list := &DeviceList{Devices: []OfferedDevice{}, Unseen: []string{"unpublished devices (run this command on the node)"}}
 	for _, o := range slicesOf {
 		var s struct {
@@ -179,6 +181,7 @@ func Devices(ctx context.Context, api lister) (*DeviceList, error) {
 		if json.Unmarshal(o.Raw, &s) != nil {
 			continue
 		}
+
 		for _, d := range s.Spec.Devices {
 			pool, manager := attribute(d, "pool"), attribute(d, "deviceManager")
 			if pool == "" || manager == "" {
@@ -190,6 +193,7 @@ func Devices(ctx context.Context, api lister) (*DeviceList, error) {
 			})
 		}
 	}
+
 	slices.SortFunc(list.Devices, func(a, b OfferedDevice) int {
 		return cmp.Or(cmp.Compare(a.Node, b.Node), cmp.Compare(a.Pool, b.Pool), cmp.Compare(a.Name, b.Name))
 	})

@@ -70,6 +70,7 @@ func VMIs(ctx context.Context, api lister, namespace, name string) (*VMIList, er
 		return nil, err
 	}
 	reports, reportErr := listReports(ctx, api, namespace)
+
 	list := &VMIList{VMIs: []snapshot.VM{}, Now: time.Now(), Unseen: []string{}}
 	unreported := 0
 	for _, o := range objects {
@@ -92,6 +93,7 @@ func VMIs(ctx context.Context, api lister, namespace, name string) (*VMIList, er
 		}
 		list.VMIs = append(list.VMIs, m)
 	}
+
 	if unreported > 0 {
 		why := "no VMINetworkReport; check that the VMI is running and that vmi.mode is report"
 		if reportErr != nil && rest.Code(reportErr) != http.StatusNotFound {
@@ -305,6 +307,7 @@ func (e *VMIExplanation) WriteTable(w io.Writer) error {
 			{"  last API write", output.Ago(e.Now, m.Written)},
 		})
 	}
+
 	for i := range m.Interfaces {
 		iface := &m.Interfaces[i]
 		p.Line("  %d  %s", i, cmp.Or(output.OneLine(iface.Name), output.OneLine(iface.InterfaceName)+" (guest only)"))
@@ -317,6 +320,7 @@ func (e *VMIExplanation) WriteTable(w io.Writer) error {
 		}
 		p.Table(rows)
 	}
+
 	writeVMIProblems(&p, m)
 	for _, note := range m.Notes {
 		if !slices.Contains(m.Differs, note) {

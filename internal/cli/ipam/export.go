@@ -35,6 +35,7 @@ func (m *migration) runExport(ctx context.Context) error {
 		}
 		return m.startWhereabouts(ctx)
 	}
+
 	var plan *exportPlan
 	if err := m.check(ctx, func(s *snapshot) { plan = planExport(s, m.Options) }); err != nil {
 		return err
@@ -43,6 +44,7 @@ func (m *migration) runExport(ctx context.Context) error {
 		fmt.Fprintf(m.Out, "Would export %s to namespace %s.\n", output.Count(len(plan.exported), "address"), plan.namespace)
 		return nil
 	}
+
 	s, err := m.stopWeft(ctx, leaseGuard(plan.snapshot))
 	if err != nil {
 		return err
@@ -51,6 +53,7 @@ func (m *migration) runExport(ctx context.Context) error {
 	if s.err() != nil {
 		return s.err()
 	}
+
 	fmt.Fprintf(m.Out, "Exporting %s to namespace %s.\n", output.Count(len(plan.exported), "address"), plan.namespace)
 	if err := m.rebuild(ctx, plan); err != nil {
 		return err

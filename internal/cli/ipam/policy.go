@@ -84,6 +84,7 @@ func leaseGuard(s *snapshot) guard {
 			ranges[space] = append(ranges[space], subnet)
 		}
 	}
+
 	for _, n := range s.subnets {
 		add(n.config.Space, n.Subnet)
 	}
@@ -92,10 +93,12 @@ func leaseGuard(s *snapshot) guard {
 			add(p.prefix(), p.Spec.Range.Masked())
 		}
 	}
+
 	exempt := []string{}
 	for _, n := range s.native {
 		exempt = append(exempt, n.network)
 	}
+
 	rangeMap, _ := json.Marshal(ranges) // cannot fail, and is also a CEL literal
 	exemptList, _ := json.Marshal(slices.Compact(exempt))
 	return guard{

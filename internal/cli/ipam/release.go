@@ -34,6 +34,7 @@ func ReleaseNode(ctx context.Context, store lease.Store, o ReleaseOptions) error
 	if err := checkDown(ctx, store, o.Node); err != nil {
 		return err
 	}
+
 	leases, err := store.List(ctx, o.Node)
 	if err != nil {
 		return err
@@ -45,12 +46,14 @@ func ReleaseNode(ctx context.Context, store lease.Store, o ReleaseOptions) error
 		fmt.Fprintf(o.Out, "Node %s holds no addresses.\n", o.Node)
 		return nil
 	}
+
 	if err := output.Table(o.Out, table(leases, o.Node)); err != nil || o.DryRun {
 		return err
 	}
 	if !o.Yes && !confirmed(ctx, o) {
 		return errors.New("not confirmed, so nothing was released; type the node's name, or pass --yes")
 	}
+
 	if err := checkDown(ctx, store, o.Node); err != nil { // it may have returned in the meantime
 		return err
 	}

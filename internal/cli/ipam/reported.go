@@ -32,10 +32,12 @@ func (s *snapshot) reported(stored []use) []use {
 	for _, u := range stored {
 		confirmed[podAddress{u.holder.Pod.UID, u.ip}] = true
 	}
+
 	byNetwork := map[string][]subnet{}
 	for _, n := range s.subnets {
 		byNetwork[n.network] = append(byNetwork[n.network], n)
 	}
+
 	var all []use
 	for _, name := range slices.Sorted(maps.Keys(s.pods)) {
 		p, ignored := s.pods[name], 0
@@ -56,6 +58,7 @@ func (s *snapshot) reported(stored []use) []use {
 				all = append(all, use{address{n.config.Space, ip}, p.holder("", e.Interface), n.network, p.Metadata.DeletionTimestamp != "", !known})
 			}
 		}
+
 		if ignored > 0 {
 			s.warnings = append(s.warnings, fmt.Sprintf("ignoring %d of the addresses in the network-status of pod %s, "+
 				"which it did not request and nothing else confirms; "+

@@ -35,6 +35,7 @@ func checkOverlaps(networks []*validate.Addressing) (found []rule.Finding) {
 			bySegment[key] = append(bySegment[key], a)
 		}
 	}
+
 	report := func(groups map[string][]span, id rule.ID, format string) {
 		warned := map[int]bool{}
 		for _, key := range slices.Sorted(maps.Keys(groups)) {
@@ -51,6 +52,7 @@ func checkOverlaps(networks []*validate.Addressing) (found []rule.Finding) {
 	// Leases in one address space never conflict, so copies of a network are fine.
 	report(byPool, rule.SharedAddressSpace, "the range %s overlaps that of %s on another host interface or VLAN, so both allocate from one pool; "+
 		"if they are separate networks, give each its own network_name")
+
 	for _, a := range networks {
 		key := segment{a.Pool, a.Link}
 		found = append(found, checkUnreserved(bySegment[key])...)

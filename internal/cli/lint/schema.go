@@ -54,6 +54,7 @@ func (c *schemaChecker) prune(n *yaml.Node, t reflect.Type, path string, line in
 	if n.Tag == "!!null" || len(c.lines) > maxFields {
 		return nil
 	}
+
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
@@ -62,6 +63,7 @@ func (c *schemaChecker) prune(n *yaml.Node, t reflect.Type, path string, line in
 	if value, is := boolean(n); is {
 		out.Tag, out.Value = "!!bool", strconv.FormatBool(value)
 	}
+
 	wants := map[reflect.Kind]string{
 		reflect.String: "!!str", reflect.Int: "!!int", reflect.Int64: "!!int", reflect.Bool: "!!bool", reflect.Slice: "!!seq",
 		reflect.Struct: "!!map", reflect.Map: "!!map",
@@ -71,6 +73,7 @@ func (c *schemaChecker) prune(n *yaml.Node, t reflect.Type, path string, line in
 		c.bad = append(c.bad, path)
 		return nil
 	}
+
 	switch t.Kind() { //nolint:exhaustive // others are scalars
 	case reflect.Slice:
 		out.Content = nil

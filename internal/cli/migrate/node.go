@@ -320,6 +320,7 @@ func (m *migration) checkDefaultNetwork() {
 		}
 		files = append(files, conflist.File{Path: path, Data: b, Err: err})
 	}
+
 	choice := conflist.Find(files, "")
 	for _, err := range choice.Skipped {
 		m.Add(doctor.ResultWarn, check, output.FirstError(err), "fix or remove the file; Weft skips it")
@@ -333,6 +334,7 @@ func (m *migration) checkDefaultNetwork() {
 		m.Add(doctor.ResultFault, check, output.FirstError(choice.Fault), "set the agent's cni.primaryConf to the primary CNI plugin's file")
 		return
 	}
+
 	network, err := netconf.ParseNetwork(choice.Primary, "")
 	if err != nil {
 		return // Find has validated it

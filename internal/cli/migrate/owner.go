@@ -119,11 +119,13 @@ func (c *clusterMigration) findHelmChart(ctx context.Context, m *daemonset.Multu
 	if i < 0 {
 		return
 	}
+
 	chart := &charts[i].Meta
 	if m.Spec.Template.Labels["app"] != rancherChart {
 		o.reapplier = "the HelmChart " + chart.Name
 		return
 	}
+
 	config, err := c.api.Get(ctx, rest.NewResource("HelmChartConfig", version, "helmchartconfigs"), chart.Namespace, chart.Name)
 	wanted := &chartConfig{namespace: chart.Namespace, name: chart.Name, exists: err == nil}
 	switch {

@@ -36,11 +36,13 @@ func Gateways(ctx context.Context, device string, declared []netip.Addr) ([]Gate
 	if err != nil {
 		return nil, err
 	}
+
 	conn, err := Listen(ctx, device, 0)
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close()
+
 	ips := slices.Compact(slices.SortedFunc(slices.Values(slices.Concat(routed, declared)), netip.Addr.Compare))
 	for {
 		for _, ip := range ips {

@@ -63,6 +63,7 @@ func Describe(device string) (Link, error) {
 	if err != nil {
 		return Link{}, fmt.Errorf("list addresses of %s: %w", device, err)
 	}
+
 	link := Link{MTU: iface.MTU, NoCarrier: iface.Flags&net.FlagRunning == 0}
 	var linkLocal []netip.Addr
 	for _, addr := range addrs {
@@ -78,6 +79,7 @@ func Describe(device string) (Link, error) {
 	if len(link.IPs) == 0 {
 		link.IPs = linkLocal
 	}
+
 	if len(link.IPs) == 0 && link.NoCarrier {
 		return link, fmt.Errorf("interface %s has no carrier; check the node's link on this network", device)
 	}

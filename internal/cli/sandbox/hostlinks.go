@@ -39,6 +39,7 @@ func (h *host) provideLink(nad plan.NAD) error {
 	if _, missing := choice.Resolve(links); missing == nil || err != nil {
 		return err
 	}
+
 	first := choice[0]
 	name := regexp.MustCompile(`[*?]|\[(.)[^]]*]`).ReplaceAllStringFunc(first.Text, func(wildcard string) string {
 		if len(wildcard) > 1 {
@@ -49,6 +50,7 @@ func (h *host) provideLink(nad plan.NAD) error {
 	if first.Subnet.IsValid() {
 		name = fmt.Sprint("lan", len(links))
 	}
+
 	network, _ := netconf.ParseNetwork([]byte(nad.Config), "")
 	if slices.ContainsFunc(network.Plugins, func(p netconf.Plugin) bool { return p.LinkKey() == facts.BridgeKey }) {
 		err = errors.Join(h.netns.AddBridge(name), h.netns.SetMTU(name, h.mtu), h.netns.SetUp(name, true))
@@ -59,6 +61,7 @@ func (h *host) provideLink(nad plan.NAD) error {
 		return err
 	}
 	h.links = append(h.links, name)
+
 	if !first.Subnet.IsValid() {
 		return nil
 	}

@@ -32,6 +32,7 @@ func (p *Pod) inspect(store *journal.Store) error {
 	if p.DefaultRoutes, err = defaultRoutes(n); err != nil {
 		return err
 	}
+
 	state, err := store.Read(journal.Key(p.ContainerID + "-eth0"))
 	if err != nil {
 		return fmt.Errorf("read record: %w", err)
@@ -45,6 +46,7 @@ func (p *Pod) inspect(store *journal.Store) error {
 		return err
 	}
 	times := pluginTimes(state.Phases)
+
 	for _, l := range links {
 		if l.Name == "lo" {
 			continue

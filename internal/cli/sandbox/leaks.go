@@ -44,6 +44,7 @@ func (h *host) leaks(needs hostNeeds) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var left []string
 	for _, name := range names {
 		if slices.Contains(h.links, name) {
@@ -62,6 +63,7 @@ func (h *host) leaks(needs hostNeeds) ([]string, error) {
 			left = append(left, "host interface "+name+", which was not moved back")
 		}
 	}
+
 	for _, dir := range needs.dataDirs {
 		files, err := filesBelow(dir, isAddress)
 		if err != nil {

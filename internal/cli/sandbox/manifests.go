@@ -66,6 +66,7 @@ func writeManifests(set *manifests.Set) error {
 		Spec       spec     `json:"spec,omitzero"`
 		Items      []object `json:"items,omitempty"`
 	}
+
 	list := object{APIVersion: "v1", Kind: "List"}
 	for _, p := range set.Pods {
 		list.Items = append(list.Items, object{APIVersion: "v1", Kind: "Pod", Metadata: metadata{p.Namespace, p.Name, p.UID, p.Annotations}})
@@ -76,6 +77,7 @@ func writeManifests(set *manifests.Set) error {
 			Metadata: metadata{n.Ref.Namespace, n.Ref.Name, "", n.Annotations()},
 		})
 	}
+
 	data, err := json.Marshal(list)
 	if err != nil {
 		return err

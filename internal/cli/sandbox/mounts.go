@@ -30,6 +30,7 @@ func setUpMounts(keep []string) error {
 	if err != nil {
 		return err
 	}
+
 	readOnly := &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY}
 	if err := unix.MountSetattr(unix.AT_FDCWD, "/", unix.AT_RECURSIVE, readOnly); err != nil {
 		return fmt.Errorf("remount the host's files read-only: %w", err)
@@ -44,6 +45,7 @@ func setUpMounts(keep []string) error {
 			return fmt.Errorf("mount tmpfs on %s: %w", dir, err)
 		}
 	}
+
 	// /proc and /sys must be remounted to reflect the new PID and network namespaces.
 	if err := unix.Mount("proc", "/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""); err != nil {
 		return fmt.Errorf("mount /proc: %w", err)

@@ -50,6 +50,7 @@ func Run(ctx context.Context, in, out *os.File, every time.Duration, draw func(c
 		return err
 	}
 	defer func() { err = errors.Join(err, restore()) }()
+
 	ctx, cancel := context.WithCancel(ctx)
 	resized := make(chan os.Signal, 1)
 	signal.Notify(resized, unix.SIGWINCH)
@@ -63,10 +64,12 @@ func Run(ctx context.Context, in, out *os.File, every time.Duration, draw func(c
 		cancel()
 		<-keys
 	}()
+
 	if _, err := out.WriteString(begin); err != nil {
 		return fmt.Errorf("draw on %s: %w", out.Name(), err)
 	}
 	defer out.WriteString(end) //nolint:errcheck // the terminal may be closed
+
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()
 	for {
@@ -134,12 +137,14 @@ func readKeys(ctx context.Context, in *os.File, quit func()) (<-chan struct{}, e
 		return nil, fmt.Errorf("read keys from %s: %w", in.Name(), err)
 	}
 	stop := context.AfterFunc(ctx, func() { w.Close() })
+
 	over := make(chan struct{})
 	go func() {
 		defer close(over)
 		defer r.Close()
 		defer quit()
 		defer stop()
+
 		key := make([]byte, 16)
 		for {
 			fds := []unix.PollFd{{Fd: int32(in.Fd()), Events: unix.POLLIN}, {Fd: int32(r.Fd()), Events: unix.POLLIN}}

@@ -162,10 +162,12 @@ func (f Frame) summary() []styledLine {
 	if n.Ready != (ready.style == bold) { // another agent version may omit conditions
 		ready = styledLine{fmt.Sprintf("node %s  not ready", n.Name), red}
 	}
+
 	ready.text += fmt.Sprintf("  agent %s, up %s", cmp.Or(n.Versions.Agent, "unknown"), output.Age(f.Now.Now, n.Started))
 	if f.Width > 0 { // the clock shows whether a live view is still updating
 		ready.text += f.Now.Now.UTC().Format(", at 15:04:05")
 	}
+
 	lines := []styledLine{ready, f.slots(), {"records      " + countsText(t.Records) + doctorHint(t.Records), redIf(n.Counts.Quarantined > 0)}}
 	lines = append(lines,
 		styledLine{"attachments  " + countsText(t.Attachments) + fmt.Sprintf("; %s pending", output.Count(n.Counts.PendingStatus, "status update")), plain},

@@ -73,6 +73,7 @@ func (r *reader) inDir(dir, name string) {
 		return
 	}
 	defer root.Close()
+
 	for _, base := range r.list(root, ".", ".conf", ".conflist", ".json") {
 		path := filepath.Join(dir, base)
 		data, err := regular.ReadIn(root, base, plan.MaxConfBytes)
@@ -108,6 +109,7 @@ func (r *reader) path(conf *netconf.Conf, path string) {
 		r.warn("file "+path, "", "not read, because neither clusterNetwork nor defaultNetworks names this absolute path")
 		return
 	}
+
 	path = filepath.Clean(path)
 	info, err := os.Stat(path)
 	if err != nil {
@@ -118,6 +120,7 @@ func (r *reader) path(conf *netconf.Conf, path string) {
 		r.inDir(path, "")
 		return
 	}
+
 	// The administrator chose this path, so follow symbolic links anywhere.
 	data, err := regular.Read(path, plan.MaxConfBytes)
 	if err != nil {

@@ -106,6 +106,7 @@ func (p *parser) network(b []byte) Network {
 	if o == nil {
 		return n
 	}
+
 	name, _ := o.Get("name") // Multus overrides other spellings with the NAD's name
 	n.Name = p.text(name, "name")
 	if n.Name != "" {
@@ -113,6 +114,7 @@ func (p *parser) network(b []byte) Network {
 			p.errorf("name", "%s %w", cnierr.Quote(n.Name), err)
 		}
 	}
+
 	plugins, list := o.Get("plugins")
 	list = list && !IsNull(plugins)
 	pluginType, typed := o.getFold("type")
@@ -124,6 +126,7 @@ func (p *parser) network(b []byte) Network {
 		n.Plugins = []Plugin{p.plugin(o, "")}
 		return n
 	}
+
 	p.list = true
 	n.DisableCheck = p.flag(o, "disableCheck")
 	n.DisableGC = p.flag(o, "disableGC")

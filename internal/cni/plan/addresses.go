@@ -134,6 +134,7 @@ func (p *planner) requestAddresses() {
 			routers = append(routers, ipam.Router{Field: "the pod's default-route", Addr: gateway})
 		}
 	}
+
 	size := 0
 	for i := range p.drafts {
 		d := &p.drafts[i]
@@ -144,6 +145,7 @@ func (p *planner) requestAddresses() {
 		if conf == nil {
 			continue
 		}
+
 		request, field, err := p.addressRequest(d, conf, routers)
 		if err != nil {
 			p.draftErrorf(d, field, "network %s: %w", d.Network, err)
@@ -157,9 +159,11 @@ func (p *planner) requestAddresses() {
 		if request.VM && p.repeatsClaim(request.Claim) {
 			request.Claim, request.Sticky = "", true
 		}
+
 		d.IPAM, d.IPAMPlugin = &request, d.addressing.plugin
 		p.clearIPAM(d)
 		p.explainAddresses(d, conf)
+
 		size += confBytes(&d.Attachment)
 		if size > MaxConfs {
 			return // checkSize reports it

@@ -18,6 +18,7 @@ func (p *planner) readAnnotations() {
 		return
 	}
 	p.checkKeepPrimary()
+
 	def := p.elements(DefaultNetworkAnnotation)
 	switch {
 	case len(def) > 1:
@@ -34,6 +35,7 @@ func (p *planner) readAnnotations() {
 		}
 		p.isolate(DefaultNetworkAnnotation, p.def)
 	}
+
 	p.requested = p.elements(NetworksAnnotation)
 	for i := range p.requested {
 		e := &p.requested[i]

@@ -44,6 +44,7 @@ func (p *planner) chooseLink(d *draft, nad NAD) (cnierr.Code, error) {
 	if !supplied {
 		return 0, nil
 	}
+
 	nodeUnknown := file.Found && file.Data == nil
 	pluginsUnknown := nodeUnknown && nad.Config == "" // they are in a file on the node
 	if at < 0 && !pluginsUnknown {
@@ -52,6 +53,7 @@ func (p *planner) chooseLink(d *draft, nad NAD) (cnierr.Code, error) {
 	if nodeUnknown {
 		return 0, nil
 	}
+
 	var links []hostlink.Link
 	if err := json.Unmarshal(file.Data, &links); err != nil {
 		return cnierr.TryLater, errors.New("cannot list the node's links" + likelyCause(file))
@@ -60,11 +62,13 @@ func (p *planner) chooseLink(d *draft, nad NAD) (cnierr.Code, error) {
 	if err != nil {
 		return cnierr.Config, err
 	}
+
 	plugin := &d.Conf.Plugins[at]
 	key := plugin.LinkKey()
 	conf, _ := netconf.ParseObject(plugin.Conf) // LinkKey has parsed it
 	setKey(conf, key, netconf.String(name))
 	plugin.Conf = conf.Bytes()
+
 	if p.in.Explain {
 		p.decide(d.from, Decision{
 			Subject: SubjectHostLink, Value: name, Object: "NetworkAttachmentDefinition " + d.Network, Field: hostLinkField,

@@ -98,6 +98,7 @@ func (p *planner) resolveAuxiliary(cluster *resolved) {
 	if name == "" {
 		return
 	}
+
 	const field = "auxiliaryCNIChainName"
 	primaryFile := p.conf.PrimaryConf
 	if cluster != nil {
@@ -110,12 +111,14 @@ func (p *planner) resolveAuxiliary(cluster *resolved) {
 		p.confErrorf(field, "requires clusterNetwork to refer to a file, because the chain's directory is next to that file")
 		return
 	}
+
 	file, ok := p.file(Need("chain/" + name))
 	if !ok || len(file.Chained) == 0 {
 		return
 	}
 	plugins, err := netconf.ParseChained(file.Chained, "auxiliary chain "+name)
 	p.addErrors("", err)
+
 	version := p.conf.CNIVersion
 	if p.conf.PrimaryConf != "" && len(p.conf.Delegates) > 0 {
 		// The agent's conflist may have a newer version than the node's plugins support.
@@ -252,6 +255,7 @@ func (p *planner) decodeNAD(r *resolved, nad NAD) {
 		}
 		return
 	}
+
 	file, ok := p.file(Need("confDir/" + r.nad.Name))
 	if !ok {
 		return
@@ -261,6 +265,7 @@ func (p *planner) decodeNAD(r *resolved, nad NAD) {
 			cnierr.Quote(p.conf.ConfDir), likelyCause(file)))
 		return
 	}
+
 	object = "file " + file.Path
 	network, err := netconf.ParseNetwork(file.Data, object)
 	r.network = network

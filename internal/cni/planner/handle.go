@@ -39,6 +39,7 @@ func Handle(
 ) protocol.Response {
 	ctx, cancel := context.WithTimeout(ctx, timeout(&req))
 	defer cancel()
+
 	switch req.Verb {
 	case protocol.VerbReport:
 		if report == nil {

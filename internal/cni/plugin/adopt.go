@@ -32,6 +32,7 @@ func (h *handler) adopt(ctx context.Context, req apply.Request) (apply.Response,
 	if add.Err != nil {
 		return apply.Response{Outcome: apply.Unsure, Reason: add.Err.Error()}, nil // the reason carries it
 	}
+
 	if err := h.open(); err != nil {
 		return apply.Response{}, err
 	}
@@ -46,6 +47,7 @@ func (h *handler) adopt(ctx context.Context, req apply.Request) (apply.Response,
 	if len(rec.State().Intents) > 0 {
 		return apply.Response{Outcome: apply.Done}, nil
 	}
+
 	pod := add.Sandbox.Pod()
 	return apply.Response{Outcome: apply.Done}, h.begin(rec.Begin, req.PodUID, record.Body{
 		Host: hostID(), ConfName: add.Conf.Name, Plugged: true, Adopted: true, Taken: []json.RawMessage{add.Result},

@@ -58,6 +58,7 @@ func (h *handler) applyRequest(ctx context.Context, req apply.Request) (apply.Re
 	if req.Task == apply.Adopt {
 		return h.adopt(ctx, req)
 	}
+
 	timeout := h.cleanupTime()
 	if req.Task != apply.Undo {
 		timeout = h.conf.Timeout
@@ -67,6 +68,7 @@ func (h *handler) applyRequest(ctx context.Context, req apply.Request) (apply.Re
 	if err := h.open(); err != nil {
 		return apply.Response{}, err
 	}
+
 	rec, err := h.lockIfIdle(ctx, req.Key, h.lockTimeout(req.Key))
 	switch {
 	case errors.Is(err, journal.ErrBusy):
@@ -77,6 +79,7 @@ func (h *handler) applyRequest(ctx context.Context, req apply.Request) (apply.Re
 		return apply.Response{Outcome: apply.Gone}, nil
 	}
 	defer rec.Close()
+
 	intents := rec.State().Intents
 	if len(intents) == 0 {
 		return apply.Response{Outcome: apply.Gone}, nil
@@ -88,6 +91,7 @@ func (h *handler) applyRequest(ctx context.Context, req apply.Request) (apply.Re
 	if err != nil {
 		return apply.Response{}, err
 	}
+
 	h.req.sandbox = s.Body.Sandbox
 	switch req.Task {
 	case apply.Plug:

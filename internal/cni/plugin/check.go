@@ -56,6 +56,7 @@ func (h *handler) checkSandbox(ctx context.Context) (failed, unchecked error) {
 		return nil, err
 	}
 	defer rec.Close()
+
 	if len(rec.State().Intents) == 0 {
 		return nil, h.unknownContainer()
 	}
@@ -66,11 +67,13 @@ func (h *handler) checkSandbox(ctx context.Context) (failed, unchecked error) {
 	if !s.Finished {
 		return nil, h.unknownContainer()
 	}
+
 	slot, err := h.acquireSlot(ctx, false)
 	if err != nil {
 		return nil, err
 	}
 	defer slots.Release(slot)
+
 	t := &transaction{handler: h, rec: rec, slot: slot}
 	for i, a := range s.Attachments {
 		if a.Default || h.conf.Strict {

@@ -108,6 +108,7 @@ func cmdUnsilence(stdin io.Reader, netns string, ifNames []string) error {
 	if err != nil {
 		return err
 	}
+
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
 	silent := linksAt(netns, ifNames)
@@ -125,9 +126,11 @@ func cmdUnsilence(stdin io.Reader, netns string, ifNames []string) error {
 		_ = setSilent(netns, silent, true)
 		_ = waiter.Renew(in.File)
 	}
+
 	if !kernel.AwaitArrival(ctx, migrationPoll, state, renew) {
 		return nil
 	}
+
 	names := slices.Sorted(maps.Keys(silent))
 	if primary := in.Request.Sandbox.IfName; slices.Contains(names, primary) {
 		// This forgets what the source announced. ADD has reported any failure.

@@ -48,6 +48,7 @@ func (h *handler) cmdStatus(ctx context.Context) ([]byte, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
+
 	if file := h.conf.ReadinessIndicatorFile; file != "" {
 		if _, err := os.Stat(file); err != nil {
 			return nil, cnierr.New(cnierr.Unavailable, "readinessindicatorfile", "", "%s is missing; the primary network is not ready", cnierr.Quote(file))
@@ -56,6 +57,7 @@ func (h *handler) cmdStatus(ctx context.Context) ([]byte, error) {
 	if err := h.checkPrimary(); err != nil {
 		return nil, err
 	}
+
 	p, err := h.nodeNetworks(ctx)
 	if err != nil {
 		return nil, &cnierr.Error{Code: cnierr.Unavailable, Object: "primary network", Text: err.Error(), Err: err}
@@ -64,6 +66,7 @@ func (h *handler) cmdStatus(ctx context.Context) ([]byte, error) {
 		return nil, nil
 	}
 	primary := p.Attachments[0]
+
 	err = h.runner.Status(ctx, delegate.Call{
 		Network: h.withoutWhereabouts(primary.Conf), RuntimeConfig: primary.RuntimeConfig, Path: h.path(),
 	})

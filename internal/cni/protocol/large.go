@@ -26,6 +26,7 @@ func writeResponse(w io.Writer, res Response) error {
 	if res.Plan == nil || res.Plan.ConfBytes() < largePlan {
 		return Write(w, res)
 	}
+
 	whole := *res.Plan
 	shell := whole
 	shell.Attachments = []plan.Attachment{}
@@ -39,11 +40,13 @@ func writeResponse(w io.Writer, res Response) error {
 	if !ok {
 		return fmt.Errorf("encode message: a plan has no attachments")
 	}
+
 	var buf bytes.Buffer
 	buf.Grow(HeaderSize + len(outer) + base64.StdEncoding.EncodedLen(whole.ConfBytes()) + overhead(whole.Attachments))
 	buf.Write(make([]byte, HeaderSize))
 	buf.Write(before)
 	buf.WriteString(`"attachments":[`)
+
 	enc := json.NewEncoder(&buf)
 	enc.SetEscapeHTML(false)
 	for i := range whole.Attachments {

@@ -154,6 +154,7 @@ func Decode(st journal.State, boot string) (*Sandbox, error) {
 	if err := json.Unmarshal(in.Body, &s.Body); err != nil {
 		return nil, fmt.Errorf("decode record %s: %w", in.Key, err)
 	}
+
 	s.Attachments = make([]Attachment, len(s.Body.Plan.Attachments))
 	for i, a := range s.Body.Plan.Attachments {
 		s.Attachments[i] = Attachment{Attachment: a, Attempted: in.Boot != boot || s.Body.Scratch != "", Leased: s.Body.Leased[i], Link: s.Body.Links[i]}
@@ -172,6 +173,7 @@ func Decode(st journal.State, boot string) (*Sandbox, error) {
 			s.Attachments[i].Attempted, s.Attachments[i].Done = true, false
 		}
 	}
+
 	s.Finished = s.Body.Plugged
 	for _, p := range st.Phases {
 		s.apply(p)

@@ -55,6 +55,7 @@ func Warnings(in plan.Input, planned []cnierr.Warning) []cnierr.Warning {
 			all = append(all, cnierr.Warning{Rule: f.Rule, Object: f.Object, Field: f.Field, Text: f.Text})
 		}
 	}
+
 	for ref, nad := range in.NADs {
 		ignores[NADObject(ref)] = nad.IgnoreRules
 	}
@@ -75,6 +76,7 @@ func Warnings(in plan.Input, planned []cnierr.Warning) []cnierr.Warning {
 		}
 		add(checkTogether(in, requests, networks))
 	}
+
 	for i, w := range all {
 		all[i].Rule = ruleOf(w)
 	}

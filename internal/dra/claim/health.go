@@ -102,6 +102,7 @@ func (c *Claims) checkDevices(ctx context.Context) error {
 	if links == nil {
 		return err
 	}
+
 	now := map[device.Key]deviceHealth{}
 	before, _ := c.health.load()
 	var changes []deviceHealth
@@ -123,6 +124,7 @@ func (c *Claims) checkDevices(ctx context.Context) error {
 			changes = append(changes, state)
 		}
 	}
+
 	// The results are stored first, because the status write that reportHealth starts reads the fault from them.
 	c.health.store(now)
 	for _, state := range changes {

@@ -117,11 +117,13 @@ func plan(claim *resourceapi.ResourceClaim, in planInput) (claimPlan, error) {
 	if len(results) == 0 {
 		return p, nil
 	}
+
 	pod, err := consumer(claim)
 	if err != nil {
 		return p, err
 	}
 	p.body.PodUIDs = []string{string(pod)}
+
 	errs := entryErrors(in.entries, name, results)
 	for _, result := range results {
 		d, dev, err := planDevice(claim, result, in)
@@ -192,11 +194,13 @@ func planDevice(claim *resourceapi.ResourceClaim, r resourceapi.DeviceRequestAll
 			Request: r.Request, Device: r.Device, Field: field, Value: value, Reason: reason, Err: err,
 		}
 	}
+
 	d := record.Device{Request: r.Request, Slice: r.Pool, Name: r.Device, ShareID: shareOf(r)}
 	var ok bool
 	if d.Pool, ok = userPool(in.node, r.Pool); !ok {
 		return d, nil, problem("pool", r.Pool, "does not belong to node "+in.node, nil)
 	}
+
 	dev, ok := in.device(r.Device)
 	if !ok {
 		return d, nil, problem("", "", "node "+in.node+" no longer has this device", nil)
@@ -205,6 +209,7 @@ func planDevice(claim *resourceapi.ResourceClaim, r resourceapi.DeviceRequestAll
 	if !in.managed(dev.Manager()) {
 		return d, nil, problem("manager", d.Manager, "unsupported device manager", nil)
 	}
+
 	if d.Config, ok = parameters(in.entries, r.Request); !ok {
 		return d, nil, nil
 	}
@@ -212,6 +217,7 @@ func planDevice(claim *resourceapi.ResourceClaim, r resourceapi.DeviceRequestAll
 		config, _ := json.Marshal(d.Config) // the value was decoded from JSON
 		return d, nil, problem("config", string(config), "the device cannot be prepared with these parameters", err)
 	}
+
 	var err error
 	if d.Dev, err = json.Marshal(dev); err != nil {
 		return d, nil, problem("", "", "cannot encode the device", err)

@@ -73,9 +73,11 @@ func (c *Claims) putEntries(ctx context.Context, claim *resourceapi.ResourceClai
 		}
 		entries = append(entries, e)
 	}
+
 	if changed := merge(claim.DeepCopy(), entries); !changed {
 		return errors.Join(errs...)
 	}
+
 	start := time.Now()
 	err := c.cfg.API.WriteStatus(ctx, claim, func(fresh *resourceapi.ResourceClaim) bool {
 		if fresh.UID != claim.UID || !sameDevices(state.body, fresh, state.body.Driver) {

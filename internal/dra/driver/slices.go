@@ -82,6 +82,7 @@ func (d *desiredSlices) set(resources resourceslice.DriverResources) {
 func (d *desiredSlices) missing(has []resourceapi.ResourceSlice) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	left := maps.Clone(d.devices)
 	more := 0
 	unshared := map[string]bool{}
@@ -96,6 +97,7 @@ func (d *desiredSlices) missing(has []resourceapi.ResourceSlice) error {
 			delete(left, key)
 		}
 	}
+
 	if len(left) == 0 && more == 0 && len(unshared) > 0 {
 		return fmt.Errorf("each device of the shared pools %q serves only one claim, because the API server drops allowMultipleAllocations; "+
 			"turn on the feature gate DRAConsumableCapacity, the default since Kubernetes 1.36, and restart weft-agent", slices.Sorted(maps.Keys(unshared)))
@@ -104,6 +106,7 @@ func (d *desiredSlices) missing(has []resourceapi.ResourceSlice) error {
 		d.lastErr = nil
 		return nil
 	}
+
 	err := fmt.Errorf("the API server still lists %d removed devices of this node", more)
 	if len(left) > 0 {
 		err = fmt.Errorf("the API server is missing %d of %d devices, including %s", len(left), len(d.devices), slices.Min(slices.Collect(maps.Keys(left))))
@@ -125,6 +128,7 @@ func (d *Driver) verifySlices(ctx context.Context, driver string, desired *desir
 	defer d.Report(slicesSubject(driver), nil)
 	var again <-chan time.Time
 	backoff := wake.Backoff{Min: verifyDelay, Max: maxVerifyDelay}
+
 	for {
 		select {
 		case <-desired.changed:
@@ -142,6 +146,7 @@ func (d *Driver) verifySlices(ctx context.Context, driver string, desired *desir
 			return
 		}
 		again = nil
+
 		if !d.isRegistered(driver) {
 			continue // registration triggers another check
 		}

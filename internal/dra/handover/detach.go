@@ -140,9 +140,11 @@ func (h *Handover) returnLink(ctx context.Context, l record.Link, ns kernel.Name
 	if err != nil {
 		return err
 	}
+
 	if err := h.returnRDMA(device.RDMAOf(m, dev, l.Saved).Name, ns); err != nil {
 		return err
 	}
+
 	link, err := m.Link(ns, dev, l.Saved)
 	switch {
 	case err == nil:

@@ -23,6 +23,7 @@ import (
 func (h *Handover) plan(ctx context.Context, s Sandbox, ns kernel.Namespace, rows []device.Allocation) (record.Handover, error) {
 	body := record.Handover{PodUID: s.PodUID, SandboxID: s.ID, Namespace: ns}
 	body.Silent, _ = h.cfg.Migrating(s.PodUID)
+
 	taken := map[string]string{}
 	for _, name := range s.Reserved {
 		taken[name] = "another network of the pod"
@@ -37,6 +38,7 @@ func (h *Handover) plan(ctx context.Context, s Sandbox, ns kernel.Namespace, row
 			taken[name] = "an alternative name of interface " + l.Name
 		}
 	}
+
 	var errs []error
 	for _, row := range rows {
 		m := h.cfg.Managers[row.Manager]
@@ -46,6 +48,7 @@ func (h *Handover) plan(ctx context.Context, s Sandbox, ns kernel.Namespace, row
 			continue
 		}
 		taken[name] = "device " + row.DeviceName
+
 		link, err := h.find(ctx, m, row)
 		if err = cmp.Or(err, checkUnused(row.Manager, link)); err != nil {
 			errs = append(errs, fmt.Errorf("device %s of pool %s: %w", row.DeviceName, row.Pool, err))
@@ -68,11 +71,13 @@ func (h *Handover) resolveSalvaged(rec *journal.Record, s Sandbox, ns kernel.Nam
 	if old, err := bodyOf(rec.State()); !lost && (err != nil || old == nil || !old.Salvaged || old.Namespace != ns) {
 		return nil //nolint:nilerr // undo reports it
 	}
+
 	there := 0
 	body := record.Handover{PodUID: s.PodUID, SandboxID: s.ID, Namespace: ns, Salvaged: true}
 	if _, finished := outstanding(rec.State(), &body); finished {
 		return nil
 	}
+
 	for _, row := range rows {
 		m := h.cfg.Managers[row.Manager]
 		link, err := m.Link(ns, row.PreparedDevice, row.Saved)
@@ -88,6 +93,7 @@ func (h *Handover) resolveSalvaged(rec *journal.Record, s Sandbox, ns kernel.Nam
 			there++
 		}
 	}
+
 	if lost && len(body.Links) > 0 {
 		if err := begin(rec, body); err != nil {
 			return err
@@ -215,11 +221,13 @@ func (h *Handover) configure(ctx context.Context, ns kernel.Namespace, link kern
 			}
 		}
 	}
+
 	migrating, _ := h.cfg.Migrating(string(row.PodUID))
 	if migrating {
 		h.silence(ctx, ns, link.Name, row)
 		row.Probe = false
 	}
+
 	settings, ok := linkSettings(row)
 	if !ok {
 		return nil
@@ -227,6 +235,7 @@ func (h *Handover) configure(ctx context.Context, ns kernel.Namespace, link kern
 	if err := h.probe(ctx, ns, link, row); err != nil {
 		return err
 	}
+
 	settings.Siblings = h.siblingDestinations(row)
 	settings.OwnTable = needsOwnTable(row.Config.SourceRouting, settings)
 	err := h.cfg.Kernel.Configure(ns, link.Index, settings)
@@ -235,6 +244,7 @@ func (h *Handover) configure(ctx context.Context, ns kernel.Namespace, link kern
 			"the kernel needs CONFIG_IP_MULTIPLE_TABLES and CONFIG_IPV6_MULTIPLE_TABLES", "claim", row.Claim.String(), "interface", link.Name)
 		err = nil
 	}
+
 	if err == nil && len(settings.Addrs) > 0 && !migrating {
 		h.announce(ns, link.Name)
 	}

@@ -52,6 +52,7 @@ func (h *Handover) Verify(ctx context.Context) (map[device.Key]device.Presence, 
 	if h.cfg.Recovered != nil && !wake.Closed(h.cfg.Recovered) {
 		return nil, errors.New("prepared claims are still being recovered")
 	}
+
 	all := map[device.Key]device.Presence{}
 	return all, h.each(func(key journal.Key, s journal.State, body record.Handover) error {
 		if !h.running(s, body) {
@@ -62,6 +63,7 @@ func (h *Handover) Verify(ctx context.Context) (map[device.Key]device.Presence, 
 			return err
 		}
 		defer unlock()
+
 		rows, notReady := h.recheckRows(body.PodUID, links)
 		rec, _, err := h.openRecord(ctx, func() (*journal.Record, error) { return h.records.TryAcquire(key) })
 		if errors.Is(err, fs.ErrNotExist) {

@@ -210,11 +210,13 @@ func (r *Registration) monitor(
 	if err != nil {
 		return false, err
 	}
+
 	timeout := time.NewTimer(r.cfg.Timeout)
 	defer timeout.Stop()
 	ticker := time.NewTicker(r.cfg.Check)
 	defer ticker.Stop()
 	var settled <-chan time.Time
+
 	for {
 		select {
 		case <-ctx.Done():

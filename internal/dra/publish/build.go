@@ -86,12 +86,15 @@ func Build(
 	if reason := checkDriver(c.Driver, c.Node); reason != "" {
 		return out, []Problem{{Kind: DriverInvalid, Reason: reason}}
 	}
+
 	assigned := pool.Assign(devices, allocations, c.Pools)
 	problems := assignmentProblems(assigned)
+
 	limits := newLimits(c.Driver)
 	held := heldElsewhere(c, allocations)
 	unusable := unavailable(devices, allocations)
 	overlapping := overlaps(assigned.Pools, allocations)
+
 	for _, name := range slices.Sorted(maps.Keys(assigned.Pools)) {
 		slicePool := device.SlicePool(c.Node, name)
 		if reason := checkPool(name, slicePool); reason != "" {
@@ -132,6 +135,7 @@ func (p *poolBuilder) devices(assigned []device.Device) []resourceapi.Device {
 	if isShared(p.config.Pools, p.name) {
 		multiple = new(true)
 	}
+
 	offered := make([]resourceapi.Device, 0, len(assigned))
 	for _, d := range assigned {
 		name := d.Name()
@@ -147,6 +151,7 @@ func (p *poolBuilder) devices(assigned []device.Device) []resourceapi.Device {
 			p.problem(Unavailable, name, "not advertised: "+why)
 			continue
 		}
+
 		of := d.Attributes()
 		manager := string(d.Manager())
 		own[AttributeManager] = resourceapi.DeviceAttribute{StringValue: &manager}
@@ -155,6 +160,7 @@ func (p *poolBuilder) devices(assigned []device.Device) []resourceapi.Device {
 			offered = append(offered, resourceapi.Device{Name: name, Attributes: before, AllowMultipleAllocations: multiple})
 			continue
 		}
+
 		entry := resourceapi.Device{Name: name, Attributes: merged(of, own), AllowMultipleAllocations: multiple}
 		if reason := p.limits.checkDevice(entry); reason != "" {
 			p.problem(DeviceInvalid, name, reason)

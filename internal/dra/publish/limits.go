@@ -136,6 +136,7 @@ func (l limits) checkValue(a resourceapi.DeviceAttribute) string {
 	if kinds != 1 {
 		return fmt.Sprintf("has %d value types, must have exactly one", kinds)
 	}
+
 	switch {
 	case a.StringValue != nil:
 		return checkText(*a.StringValue)
@@ -146,6 +147,7 @@ func (l limits) checkValue(a resourceapi.DeviceAttribute) string {
 	case len(a.IntValues)+len(a.BoolValues)+len(a.StringValues)+len(a.VersionValues) == 0:
 		return "value list is empty"
 	}
+
 	for _, text := range a.StringValues {
 		if reason := checkText(text); reason != "" {
 			return reason

@@ -124,6 +124,7 @@ func (p *Publisher) reconcile(ctx context.Context, c Config, l *lastPublished) b
 	for i, r := range rows {
 		devices[i] = r.Dev
 	}
+
 	before := l.resources
 	if l.driver != c.Driver {
 		before = resourceslice.DriverResources{}
@@ -131,6 +132,7 @@ func (p *Publisher) reconcile(ctx context.Context, c Config, l *lastPublished) b
 	resources, problems := Build(c, devices, allocations, before)
 	p.logProblems(ctx, l.problems, problems)
 	l.problems = problems
+
 	out := Outcome{Devices: count(c.Node, resources), Problems: problems}
 	if !l.done || !equal(l.resources, resources) {
 		out.Published = true
@@ -143,6 +145,7 @@ func (p *Publisher) reconcile(ctx context.Context, c Config, l *lastPublished) b
 			p.opts.Log.WarnContext(ctx, "cannot publish devices; retrying", "err", out.Err)
 		}
 	}
+
 	out.Took = time.Since(start)
 	if p.opts.Observe != nil {
 		p.opts.Observe(out)

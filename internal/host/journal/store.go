@@ -173,6 +173,7 @@ func (s *Store) try(key Key, create int) (*Record, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		if err := flock(f); err != nil {
 			return nil, errors.Join(fmt.Errorf("lock record %s: %w", key, err), f.Close())
 		}

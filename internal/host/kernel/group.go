@@ -23,11 +23,13 @@ func (n *Netns) RemoveTogether(ids []LinkID) error {
 	if err != nil {
 		return fmt.Errorf("list links of %s: %w", n.path, err)
 	}
+
 	// The request deletes every link of the group, so no link may have it yet.
 	group := uint32(firstGroup)
 	for slices.ContainsFunc(links, func(l netlink.Link) bool { return l.Attrs().Group == group }) {
 		group++
 	}
+
 	stack, members := make([]Link, len(links)), 0
 	fillStacking(stack, links)
 	for i, l := range links {
@@ -42,6 +44,7 @@ func (n *Netns) RemoveTogether(ids []LinkID) error {
 	if members == 0 {
 		return nil
 	}
+
 	request, err := n.request(unix.RTM_DELLINK, unix.NLM_F_ACK, 0)
 	if err != nil {
 		return err

@@ -98,6 +98,7 @@ func (n *Netns) RestoreDefaultRoutes(family Family, saved []SavedRoute, instead 
 			index[name] = l.Attrs().Index
 		}
 	}
+
 	var want []SavedRoute
 	for _, s := range saved {
 		s.Hops = slices.DeleteFunc(slices.Clone(s.Hops), func(h SavedHop) bool { _, there := index[h.Link]; return !there })
@@ -105,12 +106,14 @@ func (n *Netns) RestoreDefaultRoutes(family Family, saved []SavedRoute, instead 
 			want = append(want, s)
 		}
 	}
+
 	// Add before deleting, so that there is always a default route.
 	for _, s := range want {
 		if err := n.restoreDefault(family, s, index, instead); err != nil {
 			return fmt.Errorf("restore %s default route %+v: %w", family, s.Hops, err)
 		}
 	}
+
 	own, err := n.DefaultRoutes(family)
 	if err != nil {
 		return err
@@ -178,6 +181,7 @@ func (s SavedRoute) route(family Family, index map[string]int) *netlink.Route {
 	if s.Source.IsValid() {
 		r.Src = s.Source.AsSlice()
 	}
+
 	for _, h := range s.Hops {
 		hop := &netlink.NexthopInfo{LinkIndex: index[h.Link], Hops: h.Weight}
 		switch {
@@ -192,6 +196,7 @@ func (s SavedRoute) route(family Family, index map[string]int) *netlink.Route {
 		}
 		r.MultiPath = append(r.MultiPath, hop)
 	}
+
 	if len(r.MultiPath) == 1 {
 		hop := r.MultiPath[0]
 		r.MultiPath = nil

@@ -67,11 +67,13 @@ func (n *Netns) tuning(l netlink.Link) (Tuning, error) {
 	if err != nil || len(answers) == 0 {
 		return t, cmp.Or(noLink(err), ErrNoLink)
 	}
+
 	for _, kind := range tunedAttributes {
 		if value := attribute(answers[0][unix.SizeofIfInfomsg:], kind); value != nil || kind == unix.IFLA_IFALIAS {
 			t.Attributes[kind] = value
 		}
 	}
+
 	for _, s := range ethtoolSettings {
 		words := make([]uint32, s.words)
 		if s.get == unix.ETHTOOL_GFEATURES {

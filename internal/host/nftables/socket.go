@@ -116,6 +116,7 @@ func (s socket) get(kind, flags int, family uint8) (all []object, interrupted er
 	if err := s.send(netlinkMessage(unix.NFNL_SUBSYS_NFTABLES<<8|kind, flags, []byte{family, unix.NFNETLINK_V0, 0, 0})); err != nil {
 		return nil, err
 	}
+
 	buffer := make([]byte, 16<<10) // the kernel fills at most 8 KiB, or the size of the last read
 	for {
 		size, err := unix.Read(int(s), buffer)

@@ -37,12 +37,14 @@ func (b *Bus) RDMADevices() ([]RDMAInfo, error) {
 	} else if err != nil {
 		return nil, wrap("list RDMA devices", err)
 	}
+
 	verbs := map[string]string{}
 	entries, _ := b.list(nodes) // Verbs stays empty
 	for _, node := range entries {
 		verbs[b.text(nodes, node, "ibdev")] = node
 	}
 	_, noCM := b.sysfs.Lstat("class/misc/rdma_cm")
+
 	var all []RDMAInfo
 	for _, name := range names {
 		dir := path.Join(devices, name)
@@ -58,6 +60,7 @@ func (b *Bus) RDMADevices() ([]RDMAInfo, error) {
 				d.Netdev = cmp.Or(b.text(dir, "parent"), b.text(dir, "ports", port, "gid_attrs/ndevs/0"))
 			}
 		}
+
 		d.Software = d.PCI == ""
 		if d.Software && d.Netdev != "" {
 			d.PCI = b.parentFunction(path.Join("class/net", d.Netdev))

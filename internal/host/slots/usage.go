@@ -41,6 +41,7 @@ func ReadUsage(stateDir string, limit int) (Usage, error) {
 	case err != nil:
 		return u, fmt.Errorf("read slot usage: %w", err)
 	}
+
 	var errs []error
 	for _, e := range entries {
 		taken, err := l.taken(e.Name())

@@ -48,12 +48,14 @@ func create(path string, mode fs.FileMode) (*socket, error) {
 	if err := os.Remove(temp); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("remove stale socket: %w", err)
 	}
+
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: temp, Net: "unix"})
 	if err != nil {
 		return nil, fmt.Errorf("listen on %s: %w", path, err)
 	}
 	l.SetUnlinkOnClose(false) // by then it has another name
 	s := &socket{UnixListener: l, path: path}
+
 	err = os.Chmod(temp, mode)
 	if err == nil {
 		s.own, err = os.Lstat(temp)

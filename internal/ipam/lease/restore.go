@@ -69,6 +69,7 @@ func (a *Allocator) checkOwn(ctx context.Context, asg *assignment, addr netip.Ad
 	for _, h := range a.holds(func(h *hold) bool { return h.name == name }) {
 		holders = append(holders, h.holder)
 	}
+
 	a.mu.Lock()
 	for _, u := range a.recorded {
 		i := slices.IndexFunc(u.Result.Addresses, func(got ipam.Address) bool { return got.Address.Addr() == addr })
@@ -82,11 +83,13 @@ func (a *Allocator) checkOwn(ctx context.Context, asg *assignment, addr netip.Ad
 		}
 	}
 	a.mu.Unlock()
+
 	// yields reads records from disk, so it runs without the lock.
 	holders = slices.DeleteFunc(holders, func(holder Holder) bool { return a.yields(holder, asg, addr) })
 	if len(holders) == 0 {
 		return nil
 	}
+
 	_, err := a.cfg.Store.Get(ctx, name)
 	if err == nil {
 		return ErrExists
@@ -122,6 +125,7 @@ func (a *Allocator) verify(ctx context.Context, u Use, running bool) error {
 		return fmt.Errorf("%w: cannot verify the leases of network %s: the record has %d ranges but %d addresses, and needs one address per range",
 			ErrInvalid, r.Network, len(r.Ranges), len(u.Result.Addresses))
 	}
+
 	journal, err := a.journal()
 	if err != nil {
 		return err
@@ -131,6 +135,7 @@ func (a *Allocator) verify(ctx context.Context, u Use, running bool) error {
 		return err
 	}
 	defer a.recheck(u.Record)
+
 	assignments := a.assignments(journal, u.Owner, r)
 	errs := a.sched.each(len(assignments), func(i int) error {
 		asg := assignments[i]

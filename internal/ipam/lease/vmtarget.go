@@ -58,6 +58,7 @@ func (a *Allocator) CheckTarget(ctx context.Context, pod Reference, requests []i
 			return slices.ContainsFunc(result.Addresses, func(got ipam.Address) bool { return got.Address.Addr() == addressOf(g.lease.Name) })
 		})
 	})
+
 	var errs []error
 	for i, r := range requests {
 		if !r.VM {

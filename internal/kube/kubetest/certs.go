@@ -41,6 +41,7 @@ func newCerts(tb testing.TB, askClients bool) *certs {
 	if err != nil {
 		tb.Fatal(err)
 	}
+
 	issue := func(serial int64, name string, usage x509.ExtKeyUsage) (cert, key []byte) {
 		k := newKey(tb)
 		der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
@@ -58,9 +59,11 @@ func newCerts(tb testing.TB, askClients bool) *certs {
 		}
 		return pemBlock("CERTIFICATE", der), pemBlock("EC PRIVATE KEY", keyDER)
 	}
+
 	c := &certs{ca: pemBlock("CERTIFICATE", caDER)}
 	serverCert, serverKey := issue(2, "kubetest", x509.ExtKeyUsageServerAuth)
 	c.clientCert, c.clientKey = issue(3, "system:weft:node-a", x509.ExtKeyUsageClientAuth)
+
 	pair, err := tls.X509KeyPair(serverCert, serverKey)
 	if err != nil {
 		tb.Fatal(err)

@@ -80,6 +80,7 @@ func (s *Server) misbehave(f Fault, w http.ResponseWriter, r *http.Request) bool
 	if f.Delay > 0 {
 		s.hang(r, time.After(f.Delay))
 	}
+
 	switch {
 	case f.Hang:
 		s.hang(r, nil)

@@ -44,6 +44,7 @@ func (p patchOp) apply(o map[string]any) error {
 	for i, n := range names {
 		names[i] = strings.NewReplacer("~1", "/", "~0", "~").Replace(n)
 	}
+
 	for _, n := range names[:len(names)-1] {
 		inner, ok := o[n].(map[string]any)
 		if !ok {
@@ -52,6 +53,7 @@ func (p patchOp) apply(o map[string]any) error {
 		o = inner
 	}
 	last := names[len(names)-1]
+
 	var value any
 	if p.Value != nil {
 		wrapped, err := decode([]byte(`{"v":` + string(*p.Value) + `}`))
@@ -60,6 +62,7 @@ func (p patchOp) apply(o map[string]any) error {
 		}
 		value = wrapped["v"]
 	}
+
 	old, exists := o[last]
 	switch p.Op {
 	case "test":

@@ -145,6 +145,7 @@ func (s *Server) Kubeconfig(edit func(cluster, user map[string]any)) string {
 			user["client-certificate-data"], user["client-key-data"] = s.certs.clientData()
 		}
 	}
+
 	s.mu.Lock()
 	if len(s.tokens) > 0 {
 		user["token"] = s.tokens[0]
@@ -153,6 +154,7 @@ func (s *Server) Kubeconfig(edit func(cluster, user map[string]any)) string {
 	if edit != nil {
 		edit(cluster, user)
 	}
+
 	b, err := yaml.Marshal(map[string]any{
 		"apiVersion": "v1", "kind": "Config", "current-context": "weft",
 		"contexts": []any{map[string]any{"name": "weft", "context": map[string]any{"cluster": "c", "user": "u"}}},

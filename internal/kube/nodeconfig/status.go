@@ -106,6 +106,7 @@ func (f *Follower) write(ctx context.Context, of *v2alpha1.CiliumNetworkDriverNo
 		Status: v2alpha1.CiliumNetworkDriverNodeConfigStatus{Conditions: conditions},
 	}
 	got, err := f.patch(ctx, types.ApplyPatchType, p, map[string]string{"fieldManager": fieldManager, "force": "true"})
+
 	switch code := rest.Code(err); {
 	case err == nil && containsAll(got.Status.Conditions, conditions):
 		return false, nil
@@ -131,6 +132,7 @@ func (f *Follower) write(ctx context.Context, of *v2alpha1.CiliumNetworkDriverNo
 	default:
 		return false, err
 	}
+
 	f.mu.Lock()
 	f.noConditions = true
 	f.mu.Unlock()

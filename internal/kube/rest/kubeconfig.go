@@ -119,6 +119,7 @@ func (l *loader) current(file kubeconfig) (cluster, user section) {
 		}
 		cluster = section{loader: l, name: fmt.Sprintf("cluster %.64q", c.Context.Cluster)}
 		user = section{loader: l, name: fmt.Sprintf("user %.64q", c.Context.User)}
+
 		clusterFound, userFound := false, c.Context.User == "" // anonymous access needs no user
 		for _, e := range file.Clusters {
 			if e.Name == c.Context.Cluster && !clusterFound {
@@ -130,6 +131,7 @@ func (l *loader) current(file kubeconfig) (cluster, user section) {
 				user.keys, userFound = e.User, true
 			}
 		}
+
 		if !clusterFound {
 			l.errorf("current-context %.64q names %s, which is not defined", file.Current, cluster.name)
 		}
@@ -213,6 +215,7 @@ func (l *loader) cluster(cfg *Config, s section) {
 		return
 	}
 	cfg.Server = u
+
 	tlsConfig := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: s.take("tls-server-name")}
 	tlsConfig.InsecureSkipVerify = s.take("insecure-skip-tls-verify") == "true"
 	if ca := s.bytes("certificate-authority"); ca != nil {
@@ -227,6 +230,7 @@ func (l *loader) cluster(cfg *Config, s section) {
 	if u.Scheme == "https" {
 		cfg.TLS = tlsConfig
 	}
+
 	s.rejectRemaining("disable-compression", "extensions")
 }
 

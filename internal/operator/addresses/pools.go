@@ -26,6 +26,7 @@ func pools(nads []*cache.NAD, leases []*lease.Lease) []metrics.Pool {
 	for _, addrs := range leased {
 		slices.SortFunc(addrs, netip.Addr.Compare)
 	}
+
 	var all []metrics.Pool
 	for _, nad := range nads {
 		seen := map[netip.Prefix]int{}

@@ -35,6 +35,7 @@ func (l *leader) node(ctx context.Context, name string) error {
 		l.event(existing, corev1.EventTypeWarning, "AdoptedSpecInvalid", "Restore", err.Error())
 		return nil
 	}
+
 	if step.Do == assign.Delete || step.Do == assign.Restore {
 		wait, err := l.wait(ctx, decision)
 		if err != nil {
@@ -45,6 +46,7 @@ func (l *leader) node(ctx context.Context, name string) error {
 			return nil
 		}
 	}
+
 	switch step.Do {
 	case assign.Nothing:
 		return nil
@@ -102,6 +104,7 @@ func (l *leader) apply(ctx context.Context, step assign.Step, existing *nodeConf
 		// Create rather than apply, so that a config a user just created is not overwritten.
 		return l.wrote("create", l.client.Create(ctx, want.DeepCopy(), client.FieldOwner(assign.Manager)))
 	}
+
 	at := want.DeepCopy()
 	at.UID, at.ResourceVersion = existing.UID, existing.ResourceVersion
 	if step.Adopts {
@@ -115,6 +118,7 @@ func (l *leader) apply(ctx context.Context, step assign.Step, existing *nodeConf
 		}
 		at.Annotations[assign.Adopted] = string(kept)
 	}
+
 	body, err := json.Marshal(at)
 	if err != nil {
 		return fmt.Errorf("encode: %w", err)

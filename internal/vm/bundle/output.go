@@ -71,6 +71,7 @@ func (o *Output) WriteTable(w io.Writer) error {
 		}
 		t.row(cells...)
 	}
+
 	row("NAME", "MAC", "ADDRESSES", "GUEST", "POD", "SOURCES", "QUEUES", "LINK")
 	for i := range o.Interfaces {
 		e := &o.Interfaces[i]
@@ -81,6 +82,7 @@ func (o *Output) WriteTable(w io.Writer) error {
 		row(e.Name, e.MAC, strings.Join(e.IPs, ","), e.InterfaceName, e.PodInterfaceName, strings.ReplaceAll(e.InfoSource, " ", ""), queues, e.LinkState)
 	}
 	t.flush()
+
 	for _, text := range o.Warnings {
 		t.line("warning: " + printable(text))
 	}

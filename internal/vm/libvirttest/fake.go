@@ -184,6 +184,7 @@ func (f *Fake) Serve(c net.Conn) {
 		if _, err := io.ReadFull(c, request); err != nil {
 			return
 		}
+
 		payload, status, ok := f.answer(field(1), field(3), request)
 		if field(1) == programRemote && field(3) == connectOpen {
 			if opened { // real libvirt rejects a second open too
@@ -198,6 +199,7 @@ func (f *Fake) Serve(c net.Conn) {
 			status = statusError
 			ok = true
 		}
+
 		if !ok {
 			continue
 		}

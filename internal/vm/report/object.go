@@ -29,10 +29,12 @@ func (r *Reporter) syncReport(ctx context.Context, key string, vmi *v1.VirtualMa
 	if due := r.dueChange(key, vmi, vm, eval, old); due == unchanged {
 		return nil
 	}
+
 	// The cache may lag behind our last write, and lacks a report that another node wrote before a
 	// migration.
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+
 	old = &v1alpha1.VMINetworkReport{}
 	request := r.reports.Client.Put().Name(vmi.Name)
 	err := r.reports.Client.Get().Namespace(vmi.Namespace).Resource(v1alpha1.ReportResource).Name(vmi.Name).Do(ctx).Into(old)
@@ -42,6 +44,7 @@ func (r *Reporter) syncReport(ctx context.Context, key string, vmi *v1.VirtualMa
 		r.cfg.Written(err)
 		return fmt.Errorf("read VMINetworkReport: %w", err)
 	}
+
 	what := r.dueChange(key, vmi, vm, eval, old)
 	if what == unchanged {
 		return nil
@@ -51,6 +54,7 @@ func (r *Reporter) syncReport(ctx context.Context, key string, vmi *v1.VirtualMa
 	if apierrors.IsNotFound(err) {
 		err = fmt.Errorf("%w; check that the CRD from deploy/vmi/report is installed", err)
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	vm.writes.attempted(what, time.Now())

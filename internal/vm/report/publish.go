@@ -31,6 +31,7 @@ func (r *Reporter) publish(ctx context.Context, key string, vmi *v1.VirtualMachi
 	reverted := vm.reverted
 	wait := vm.writes.wait(vmi, what, time.Now())
 	r.mu.Unlock()
+
 	switch {
 	case what == unchanged || reverted:
 		return nil
@@ -38,9 +39,11 @@ func (r *Reporter) publish(ctx context.Context, key string, vmi *v1.VirtualMachi
 		r.queue.AddAfter(key, wait)
 		return nil
 	}
+
 	made, err := r.patch(ctx, vmi, want)
 	r.cfg.Written(err)
 	now := time.Now()
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	vm.writes.attempted(what, now)
@@ -70,6 +73,7 @@ func (r *Reporter) patch(ctx context.Context, vmi *v1.VirtualMachineInstance, wa
 	const path = "/status/interfaces"
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+
 	old, err := r.rawInterfaces(ctx, vmi)
 	if err != nil {
 		return "", fmt.Errorf("read status.interfaces: %w", err)
@@ -86,6 +90,7 @@ func (r *Reporter) patch(ctx context.Context, vmi *v1.VirtualMachineInstance, wa
 	if err != nil {
 		return "", err
 	}
+
 	// KubeVirt's CRD has no status subresource. A CRD that has one ignores the first patch.
 	for _, subresource := range []string{"", "status"} {
 		var now v1.VirtualMachineInstance
@@ -104,6 +109,7 @@ func (r *Reporter) patch(ctx context.Context, vmi *v1.VirtualMachineInstance, wa
 			return now.ResourceVersion, nil
 		}
 	}
+
 	// The patch was accepted and had no effect. Rule out that the VMI was deleted meanwhile.
 	if _, err := r.rawInterfaces(ctx, vmi); apierrors.IsNotFound(err) {
 		return "", err
@@ -152,11 +158,13 @@ func withUnknown(want []vmistatus.Interface, old json.RawMessage) (json.RawMessa
 			return nil, err
 		}
 	}
+
 	all := make([]map[string]json.RawMessage, 0, len(want))
 	unknown := map[string]map[string]json.RawMessage{}
 	for _, e := range before {
 		unknown[entryKey(e)] = e
 	}
+
 	known := knownFields()
 	for i := range want {
 		text, err := json.Marshal(&want[i])

@@ -52,6 +52,7 @@ func (r *Reporter) Record(ctx context.Context, namespace, name string) (json.Raw
 func (r *Reporter) recordDomain(ctx context.Context, vmi *v1.VirtualMachineInstance, pod Pod, b *bundle.Bundle) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, recordLimit)
 	defer cancel()
+
 	var c *source.Conn
 	for _, uri := range uris() {
 		conn, dialErr := r.dial(pod.UID)(ctx)
@@ -66,6 +67,7 @@ func (r *Reporter) recordDomain(ctx context.Context, vmi *v1.VirtualMachineInsta
 		return err
 	}
 	defer c.Close()
+
 	d, err := c.Find(ctx, domainOf(vmi))
 	if err != nil {
 		return err
@@ -75,6 +77,7 @@ func (r *Reporter) recordDomain(ctx context.Context, vmi *v1.VirtualMachineInsta
 		return err
 	}
 	b.DomainXML = new(string(text))
+
 	known := r.recordGuest(ctx, c, d, vmi)
 	b.AgentConnected = new(known.Agent != vmistatus.AgentDisconnected)
 	switch {

@@ -221,6 +221,7 @@ func (r *Reporter) launcher(vmi *v1.VirtualMachineInstance) (Pod, bool) {
 func (r *Reporter) track(ctx context.Context, key string, vmi *v1.VirtualMachineInstance, pod Pod, run bool, watchers *sync.WaitGroup) *trackedVM {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	w := r.vms[key]
 	if w != nil && vmi != nil && w.uid == string(vmi.UID) && w.pod == pod.UID {
 		if run {
@@ -240,6 +241,7 @@ func (r *Reporter) track(ctx context.Context, key string, vmi *v1.VirtualMachine
 	if vmi == nil {
 		return nil
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	n := &trackedVM{uid: string(vmi.UID), pod: pod.UID, stop: cancel, writes: newWriteLimiter(), started: time.Now(), listeners: map[tappedNIC]listener{}}
 	r.vms[key] = n
@@ -247,6 +249,7 @@ func (r *Reporter) track(ctx context.Context, key string, vmi *v1.VirtualMachine
 		n.snapshot.Err = errNoLauncher
 		return n
 	}
+
 	n.watcher = source.NewWatcher(source.Config{
 		Dial: r.dial(pod.UID), URIs: uris(), Domain: domainOf(vmi),
 		Changed: func(s source.Snapshot) {

@@ -71,12 +71,14 @@ func replyShape(program, procedure uint32) (shape, bool) {
 		listDomains = 273
 		register    = 316
 	)
+
 	switch {
 	case program == programQEMU && procedure == agentCommand:
 		return "[s]", true // an optional string is a list of one
 	case program != programRemote:
 		return "", false
 	}
+
 	switch procedure {
 	case connectOpen:
 		return "", true
@@ -203,6 +205,7 @@ func (g *guard) readPacket() ([]byte, error) {
 	if _, err := io.ReadFull(g.in, head[word:]); err != nil {
 		return nil, err
 	}
+
 	field := func(i int) uint32 { return binary.BigEndian.Uint32(head[i*word:]) }
 	proc := callOf(head[:])
 	kind := field(4)
@@ -218,6 +221,7 @@ func (g *guard) readPacket() ([]byte, error) {
 		}
 		return nil, g.handleEvent()
 	}
+
 	packet := make([]byte, n)
 	copy(packet, head[:])
 	if _, err := io.ReadFull(g.in, packet[headerSize:]); err != nil {

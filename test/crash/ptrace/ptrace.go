@@ -156,6 +156,7 @@ func (t *tracer) follow() error {
 		t.out.Status = syscall.WaitStatus(status)
 		return errors.New("the program ended before its first instruction")
 	}
+
 	const options = unix.PTRACE_O_TRACECLONE | unix.PTRACE_O_TRACESYSGOOD | unix.PTRACE_O_EXITKILL
 	if err := unix.PtraceSetOptions(t.process.Pid, options); err != nil {
 		return fmt.Errorf("set options: %w", err)
@@ -163,6 +164,7 @@ func (t *tracer) follow() error {
 	if err := resume(t.process.Pid, 0); err != nil {
 		return err
 	}
+
 	for {
 		id, err := t.wait(&status)
 		if err != nil {
@@ -269,6 +271,7 @@ func (t *tracer) entered(id int, info syscallInfo) error {
 	if t.stall != nil {
 		t.stall.Reset(t.Stall)
 	}
+
 	call := Call{Name: c.name}
 	if len(t.out.Calls)+1 == t.KillAt {
 		if c.path >= 0 {
@@ -280,6 +283,7 @@ func (t *tracer) entered(id int, info syscallInfo) error {
 		}
 	}
 	t.out.Calls = append(t.out.Calls, call)
+
 	if t.Fail == nil || t.out.Killed {
 		return nil
 	}
@@ -291,6 +295,7 @@ func (t *tracer) entered(id int, info syscallInfo) error {
 	if errno == 0 {
 		return nil
 	}
+
 	t.failing[id] = errno
 	return skip(id)
 }

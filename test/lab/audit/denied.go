@@ -43,6 +43,7 @@ func (d *Denials) Check(sandboxes []Sandbox, subnets []netip.Prefix, port uint16
 			}
 		}
 	}
+
 	for _, from := range members {
 		for _, to := range members {
 			if from.subnet == to.subnet && from.sandbox != to.sandbox {
@@ -51,6 +52,7 @@ func (d *Denials) Check(sandboxes []Sandbox, subnets []netip.Prefix, port uint16
 			}
 		}
 	}
+
 	for _, m := range members {
 		m.conn.SetReadDeadline(time.Now().Add(time.Millisecond))
 		if _, from, err := m.conn.ReadFromUDPAddrPort(make([]byte, 1)); err == nil {

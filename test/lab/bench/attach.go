@@ -126,6 +126,7 @@ func (b *bench) burst(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		// Sampling takes CPU time, so memory is measured in the warm-up run.
 		total := newRow(work+": total peak RSS", "MiB").charted()
 		for _, n := range nodes {
@@ -137,6 +138,7 @@ func (b *bench) burst(ctx context.Context) error {
 			}
 			n.retries.Store(0)
 		}
+
 		s, err := interleave(nodes, 0, b.bursts, cycle)
 		if err != nil {
 			return err
@@ -146,10 +148,12 @@ func (b *bench) burst(ctx context.Context) error {
 		rows[1] = rows[1].withRounds(s.rounds(func(c cycles) []time.Duration { return c.del.batches }))
 		b.add(rows...)
 		b.add(s.row(work+": CPU per ADD", func(c cycles) float64 { return medianOf(c.add.cpu, usage.total) }).charted())
+
 		b.cpu = map[column]usage{}
 		for who, c := range s {
 			b.cpu[who] = medianUsage(c.add.cpu)
 		}
+
 		retries, daemons := newRow(work+": failed ADDs", ""), newRow(work+": daemon's peak RSS", "MiB")
 		for _, n := range nodes {
 			retries.Values[n.column] = float64(n.retries.Load())

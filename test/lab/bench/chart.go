@@ -17,11 +17,13 @@ func chart(rows []row) string {
 		label, longest, step  = 90, 190, 17  // of its bars
 	)
 	rows = slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return !r.Chart })
+
 	var b strings.Builder
 	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" font-family="sans-serif" font-size="12">
 <title>Weft, Multus and whereabouts. Shorter bars are better.</title>
 <rect width="100%%" height="100%%" fill="#fff"/>
 `, 2*width+margin, (len(rows)+1)/2*height+margin)
+
 	for i, r := range rows {
 		x, y := margin+i%2*width, margin+12+i/2*height
 		fmt.Fprintf(&b, `<text x="%d" y="%d" font-weight="bold">%s</text>`+"\n", x, y, html.EscapeString(strings.ReplaceAll(r.Name, "`", "")))

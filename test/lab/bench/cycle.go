@@ -50,6 +50,7 @@ func (n *node) newPods(ctx context.Context, count int, networks []string) ([]pod
 			calls = append(calls, list)
 		}
 	}
+
 	pods := make([]pod, count)
 	for i := range pods {
 		n.serial++

@@ -75,6 +75,7 @@ func parseFlags(args []string) (o options, err error) {
 	for _, p := range parts() {
 		names = append(names, p.name)
 	}
+
 	f := flag.NewFlagSet("bench", flag.ExitOnError)
 	selected := f.String("parts", strings.Join(names, ","), "`parts` to measure; only a run of all is published, and an empty list rewrites the page from the stored results")
 	f.IntVar(&o.runs, "runs", 100, "measured `runs` with one pod; half as many for IPAM, a fifth with 8 networks or a large node")
@@ -88,12 +89,14 @@ func parseFlags(args []string) (o options, err error) {
 	f.DurationVar(&o.window, "window", 15*time.Second, "maximum `time` for an allocation rate")
 	f.IntVar(&o.leases, "leases", 50000, "`number` of other nodes' address leases")
 	f.IntVar(&o.allocators, "allocators", 1000, "`number` of nodes that wait for a full range")
+
 	f.DurationVar(&o.timeout, "timeout", 15*time.Minute, "`time` after which a part fails")
 	f.DurationVar(&o.idle, "idle", 10*time.Minute, "maximum `time` to wait for an idle host before each part")
 	f.StringVar(&o.state, "state", ".cache", "`directory` for state, on a real disk")
 	f.StringVar(&o.docs, "docs", "docs/development", "`directory` for performance.md; empty only prints the results, even on a busy host")
 	micro := f.Bool("micro", true, "run the packages' benchmarks as well")
 	f.BoolVar(&o.check, "check", true, "exit 1 when a target is missed")
+
 	if err := f.Parse(args); err != nil {
 		return o, err
 	}

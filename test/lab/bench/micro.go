@@ -20,6 +20,7 @@ func (b *bench) packages(ctx context.Context) error {
 		return err
 	}
 	b.add(weftRow("Size of `weft-cni`", "MiB", float64(plugin.Size())/mib).limit(6))
+
 	figures := []struct {
 		name, pkg, benchmark, unit string
 		limit                      float64
@@ -33,6 +34,7 @@ func (b *bench) packages(ctx context.Context) error {
 		{"500 idle VMs: bytes per VM", "vm/report", "Steady500", "B/machine", 20 << 10},
 		{"500 idle VMs: API writes", "vm/report", "Steady500", "writes", 0},
 	}
+
 	outputs := map[string][]byte{}
 	for _, f := range figures {
 		if outputs[f.benchmark] == nil {

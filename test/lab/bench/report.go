@@ -53,6 +53,7 @@ func (r *report) save(dir string) error {
 	if dir == "" {
 		return nil
 	}
+
 	var fields struct {
 		Host, Version, Summary, Table, Met, CPU string
 		Load                                    float64
@@ -64,6 +65,7 @@ func (r *report) save(dir string) error {
 		rows = append(rows, measured.Rows...)
 		fields.Load = max(fields.Load, measured.Load)
 	}
+
 	fields.Host = r.Host
 	fields.Version = r.Version
 	where := func(keep func(row) bool) []row {
@@ -76,11 +78,13 @@ func (r *report) save(dir string) error {
 		fields.Missed = append(fields.Missed, fmt.Sprintf("%s (target: %s)", r.Name, r.missedTarget()))
 	}
 	fields.CPU = cpuTable(r.Parts["burst"].CPU)
+
 	var page strings.Builder
 	stored, err := json.MarshalIndent(r, "", "  ")
 	if err := errors.Join(err, template.Must(template.New("").Parse(pageTemplate)).Execute(&page, fields), os.MkdirAll(dir, 0o755)); err != nil {
 		return err
 	}
+
 	write := func(name, text string) error { return os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644) }
 	return errors.Join(write("performance.json", string(stored)+"\n"), write("performance.md", page.String()), write("performance.svg", chart(rows)))
 }

@@ -164,6 +164,7 @@ func (b *bench) manyLeases(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		store, err := lease.Connect(c.Config())
 		if err != nil {
 			return err
@@ -177,6 +178,7 @@ func (b *bench) manyLeases(ctx context.Context) error {
 			func(i int) metav1.Object { return otherLease(i, fmt.Sprint("other-", i/leasesPerNode)) }); err != nil {
 			return err
 		}
+
 		_, with, err := coldStarts(ctx, nodes, work, ipamType(weft))
 		if err != nil {
 			return err

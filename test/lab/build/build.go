@@ -184,6 +184,7 @@ func (b Builder) set(ctx context.Context, r recipe) (Set, error) {
 	if complete(done) {
 		return done, nil
 	}
+
 	unlock, err := b.lock(ctx, r.name)
 	if err != nil {
 		return Set{}, err
@@ -192,6 +193,7 @@ func (b Builder) set(ctx context.Context, r recipe) (Set, error) {
 	if complete(done) { // another process built it while we waited
 		return done, nil
 	}
+
 	start := time.Now()
 	fmt.Fprintf(b.Progress, "lab: building %s (once; minutes with an empty Go cache)\n", r.name)
 	tmp := filepath.Join(dir, "bin.tmp")
@@ -203,6 +205,7 @@ func (b Builder) set(ctx context.Context, r recipe) (Set, error) {
 			return Set{}, fmt.Errorf("build %s: %w", r.name, err)
 		}
 	}
+
 	if err := os.Rename(tmp, done.Dir); err != nil {
 		return Set{}, err
 	}

@@ -31,6 +31,7 @@ func (b Builder) Release(ctx context.Context, commit string) (Release, error) {
 	if complete(r.Set) {
 		return r, nil
 	}
+
 	source := filepath.Join(dir, "source")
 	if err := os.RemoveAll(dir); err != nil { // an interrupted build
 		return Release{}, err
@@ -39,6 +40,7 @@ func (b Builder) Release(ctx context.Context, commit string) (Release, error) {
 	if err := b.export(ctx, commit, source); err != nil {
 		return Release{}, err
 	}
+
 	fmt.Fprintf(b.Progress, "lab: building Weft %.7s (once)\n", commit)
 	built := Set{Dir: filepath.Join(source, "bin")}
 	commands := job{flags: []string{"-ldflags=-s -w"}}
@@ -52,6 +54,7 @@ func (b Builder) Release(ctx context.Context, commit string) (Release, error) {
 	if _, err := b.goCommand(ctx, source, []string{"CGO_ENABLED=0"}, append(pack, "cilium-dbg=weft")...); err != nil {
 		return Release{}, err
 	}
+
 	if err := os.Rename(filepath.Join(source, "deploy/helm/weft"), r.Chart); err != nil {
 		return Release{}, err
 	}

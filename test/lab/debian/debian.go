@@ -62,6 +62,7 @@ func fetch(ctx context.Context, dir string, packages []string) ([]string, error)
 	if err := os.WriteFile(status, nil, 0o644); err != nil {
 		return nil, err
 	}
+
 	apt := func(args ...string) error {
 		options := []string{
 			"-o", "Dir::State=" + filepath.Join(dir, "state"), "-o", "Dir::State::status=" + status,
@@ -76,6 +77,7 @@ func fetch(ctx context.Context, dir string, packages []string) ([]string, error)
 		}
 		return nil
 	}
+
 	if err := apt("update"); err != nil {
 		return nil, err
 	}

@@ -69,6 +69,7 @@ func files(proc string) error {
 		id, _, _ := strings.Cut(line, " ")
 		mounts = append(mounts, id)
 	}
+
 	open, err := os.ReadDir(proc + "/fd")
 	if err != nil {
 		return err

@@ -49,6 +49,7 @@ func (s Store) base(ctx context.Context, k Kernel, names []string) (kernel strin
 	if err != nil {
 		return "", base, err
 	}
+
 	hash := sha256.New()
 	for _, part := range [][]byte{shell, guest, fmt.Append(nil, version), []byte(strings.Join(names, " "))} {
 		fmt.Fprintln(hash, len(part))
@@ -59,11 +60,13 @@ func (s Store) base(ctx context.Context, k Kernel, names []string) (kernel strin
 	if text, err := os.ReadFile(list); err == nil {
 		return kernel, base, json.Unmarshal(text, &base.modules)
 	}
+
 	unlock, err := s.lock(ctx, "base")
 	if err != nil {
 		return "", base, err
 	}
 	defer unlock()
+
 	mods, err := modules(dir, names)
 	if err != nil {
 		return "", base, err

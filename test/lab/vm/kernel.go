@@ -59,6 +59,7 @@ func modules(dir string, names []string) ([]module, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var all []module
 	done := map[string]bool{}
 	var add func(name string) error
@@ -68,6 +69,7 @@ func modules(dir string, names []string) ([]module, error) {
 			return nil
 		}
 		done[name] = true
+
 		path, ok := files[name]
 		if !ok {
 			return fmt.Errorf("this kernel has no module %s", name)
@@ -84,6 +86,7 @@ func modules(dir string, names []string) ([]module, error) {
 		all = append(all, m)
 		return nil
 	}
+
 	if files["nft_objref"] != "" && slices.Contains(names, "nf_tables") { // newer kernels have it in nf_tables
 		names = append(slices.Clip(names), "nft_objref")
 	}

@@ -199,6 +199,7 @@ func (o Options) arguments(kernel, initrd string) []string {
 		args = append(args, "-device", "intel-iommu")
 		boot += " intel_iommu=on"
 	}
+
 	for i := range o.PFs {
 		// By default all NICs share a hub.
 		backend := fmt.Sprintf("hubport,id=pf%d,hubid=0", i)
@@ -209,6 +210,7 @@ func (o Options) arguments(kernel, initrd string) []string {
 			// The VFs occupy PCI slots starting 16 after the PF's.
 			"-device", fmt.Sprintf("igb,mac=02:00:00:00:%02x:00,netdev=pf%d,romfile=,addr=%#x", i+1, i, 4*(i+1)))
 	}
+
 	if o.Link != "" {
 		args = append(args, "-netdev", "tap,id=link,ifname="+o.Link+",script=no,downscript=no", "-device", "virtio-net-pci,netdev=link,romfile=")
 	}
@@ -231,6 +233,7 @@ func quote(path string) string { return strings.ReplaceAll(path, ",", ",,") }
 func (o Options) boot(ctx context.Context, kernel, initrd string) (Result, error) {
 	limited, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
+
 	cmd := exec.CommandContext(limited, Qemu, o.arguments(kernel, initrd)...)
 	cmd.Stdin = o.Stdin
 	console := &console{out: o.Stdout, raw: o.Stdin != nil}
@@ -239,10 +242,12 @@ func (o Options) boot(ctx context.Context, kernel, initrd string) (Result, error
 	cmd.Stderr = &stderr
 	// Kill QEMU when this process dies. Pdeathsig is tied to the starting thread, so lock it.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+
 	runtime.LockOSThread() //nolint:forbidigo // see above
 	defer runtime.UnlockOSThread()
 	err := cmd.Run()
 	console.flush()
+
 	r := Result{Statuses: console.statuses}
 	code := cmd.ProcessState.ExitCode()
 	switch {

@@ -46,6 +46,7 @@ func main() {
 func run(cfg *config.InstallConfig) error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
+
 	var ready atomic.Value
 	ready.Store(false)
 	go func() {
@@ -61,10 +62,12 @@ func run(cfg *config.InstallConfig) error {
 			}
 		}
 	}()
+
 	installer := install.NewInstaller(cfg, &ready)
 	// Run does not return while it keeps rewriting a file that is not the first.
 	failed := make(chan error, 1)
 	go func() { failed <- installer.Run(ctx) }()
+
 	select {
 	case err := <-failed:
 		if !errors.Is(err, context.Canceled) {

@@ -132,6 +132,7 @@ func (a *Applier) plug(ctx context.Context, s *recordwatch.Sandbox, p *plugState
 	if ctx.Err() != nil {
 		return // the next agent retries
 	}
+
 	outcome, reason := string(answer.Outcome), answer.Reason
 	switch {
 	case err != nil:
@@ -142,9 +143,11 @@ func (a *Applier) plug(ctx context.Context, s *recordwatch.Sandbox, p *plugState
 		a.warnDisabled(s, p, req, "the agent cannot enter the host's namespaces, which cni.hotPlug requires. "+
 			"Recreate the pod, or enable hot-plug (Helm: upkeep.hotPlug; kustomize: the upkeep component).")
 	}
+
 	a.mu.Lock()
 	a.plugs[outcome]++
 	a.mu.Unlock()
+
 	pod := s.PodNamespace + "/" + s.PodName
 	if len(answer.Attached)+len(answer.Detached) > 0 {
 		a.log.Info("updated the networks of a running pod", "pod", pod, "attached", answer.Attached, "detached", answer.Detached)
@@ -152,6 +155,7 @@ func (a *Applier) plug(ctx context.Context, s *recordwatch.Sandbox, p *plugState
 	if len(answer.Changed) > 0 {
 		a.opts.Emit(s.Pod(), planner.Event{Reason: planner.ReasonQuestioned, Message: bounded(strings.Join(answer.Changed, "; "))})
 	}
+
 	if outcome == string(apply.Done) || outcome == string(apply.Gone) {
 		p.backoff = backoff{}
 		return

@@ -48,11 +48,13 @@ func (a *Applier) WakeRepair() { a.lossChanged.Raise() }
 func (a *Applier) RunRepair(ctx context.Context) error {
 	var group sync.WaitGroup
 	defer group.Wait()
+
 	states := map[linkwatch.LinkID]*repairState{}
 	// running holds the network that is being repaired in each sandbox. That repair owns the sandbox's
 	// states until it sends the key to ended.
 	running, ended := map[journal.Key]string{}, make(chan journal.Key, maxRepairs)
 	busy := func(key journal.Key) bool { _, ok := running[key]; return ok }
+
 	for interval := time.Duration(0); a.lossChanged.Await(ctx, interval, 0); {
 		for len(ended) > 0 {
 			delete(running, <-ended)
@@ -64,6 +66,7 @@ func (a *Applier) RunRepair(ctx context.Context) error {
 			if !l.Repairable || busy(l.Sandbox.Key) {
 				continue
 			}
+
 			state := states[l.ID()]
 			if state == nil || state.needed != l.Needed {
 				state = &repairState{needed: l.Needed}
@@ -73,6 +76,7 @@ func (a *Applier) RunRepair(ctx context.Context) error {
 			if time.Now().Before(state.until) || !hasRoom(running, l.Attachment.Network) {
 				continue
 			}
+
 			running[l.Sandbox.Key] = l.Attachment.Network
 			group.Go(func() {
 				a.repair(ctx, l, state)
@@ -80,6 +84,7 @@ func (a *Applier) RunRepair(ctx context.Context) error {
 				a.WakeRepair()
 			})
 		}
+
 		maps.DeleteFunc(states, func(id linkwatch.LinkID, s *repairState) bool {
 			return !lost[id] && !busy(id.Key) && time.Since(s.until) > repairMemory
 		})

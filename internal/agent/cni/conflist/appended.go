@@ -120,6 +120,7 @@ func (p *Publisher) supportedVersions(ctx context.Context, kind string) []string
 	if cached, ok := p.probes[kind]; ok && cached.size == current.size && cached.modTime == current.modTime {
 		return cached.versions
 	}
+
 	// A query that shutdown interrupts would leave the fallback version on the node.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), probeTimeout)
 	defer cancel()
@@ -127,6 +128,7 @@ func (p *Publisher) supportedVersions(ctx context.Context, kind string) []string
 	cmd.Env = []string{"CNI_COMMAND=VERSION"}
 	cmd.Stdin = strings.NewReader(`{"cniVersion":"` + Version + `"}`)
 	cmd.WaitDelay = time.Second
+
 	var result struct {
 		SupportedVersions []string `json:"supportedVersions"`
 	}
@@ -138,6 +140,7 @@ func (p *Publisher) supportedVersions(ctx context.Context, kind string) []string
 		p.log.Warn("cannot query the CNI versions of an appended plugin; Weft's conflist uses the primary network's cniVersion, at most 1.0.0",
 			"plugin", kind, "error", err)
 	}
+
 	current.versions = result.SupportedVersions
 	p.probes[kind] = current
 	return current.versions

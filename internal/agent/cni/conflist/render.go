@@ -59,6 +59,7 @@ func (o Options) Validate() error {
 	bad := func(key, format string, args ...any) {
 		errs = append(errs, cnierr.New(cnierr.Config, "", key, format, args...))
 	}
+
 	for _, p := range []struct{ key, value string }{
 		{"confDir", o.ConfDir},
 		{"agentSocket", o.AgentSocket},
@@ -70,6 +71,7 @@ func (o Options) Validate() error {
 			bad(p.key, "%s is not an absolute path", cnierr.Quote(p.value))
 		}
 	}
+
 	if o.ConfName == "" || o.ConfName[0] == '.' || o.ConfName != path.Base(o.ConfName) || path.Ext(o.ConfName) != ".conflist" {
 		bad("confName", "%s must be a file name ending in .conflist", cnierr.Quote(o.ConfName))
 	}
@@ -84,6 +86,7 @@ func (o Options) Validate() error {
 	if len(errs) > 0 {
 		return errors.Join(errs...)
 	}
+
 	_, err := o.Warnings()
 	return err
 }

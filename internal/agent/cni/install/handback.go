@@ -30,6 +30,7 @@ func (u *uninstall) withdrawConfs() error {
 			return fmt.Errorf("move the plugins %s to %s: %w", strings.Join(own.Appended(), ", "), own.PrimaryConf, err)
 		}
 	}
+
 	if err := u.repairMultus(); err != nil {
 		return err
 	}
@@ -39,6 +40,7 @@ func (u *uninstall) withdrawConfs() error {
 	if err := u.hideConfs(); err != nil {
 		return err
 	}
+
 	plugins := own.Appended()
 	// The copies come last, because their installers would copy Weft's file again.
 	for path, copied := range u.copies() {

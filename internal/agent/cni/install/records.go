@@ -90,11 +90,13 @@ func (o Options) attached() ([]Attached, error) {
 	if len(keys) == 0 {
 		return nil, nil
 	}
+
 	store, err := journal.Open(dir, record.Kind)
 	if err != nil {
 		return nil, fmt.Errorf("stateDir: %w", err)
 	}
 	defer store.Close()
+
 	boot := journal.BootID()
 	var all []Attached
 	for _, key := range keys {

@@ -75,10 +75,12 @@ func (w *Withdrawal) Run(ctx context.Context, progress io.Writer) error {
 			"or set uninstall.enabled=false and remove Weft from a node shell with weft-agent uninstall", err)
 	}
 	w.nextCheck = map[journal.Key]time.Time{}
+
 	if err := u.withdrawConfs(); err != nil {
 		return err
 	}
 	u.removeFilters()
+
 	// Keep checking after the last record is gone: an ADD may still be in flight.
 	for {
 		// A Multus that was starting may have read the conflist just before it was hidden.
@@ -92,6 +94,7 @@ func (w *Withdrawal) Run(ctx context.Context, progress io.Writer) error {
 		if ctx.Err() == nil {
 			w.report(u, pending)
 		}
+
 		select {
 		case <-time.After(w.Interval):
 		case <-ctx.Done():
@@ -183,6 +186,7 @@ func (w *Withdrawal) release(ctx context.Context, u *uninstall, a Attached) erro
 		}
 		return w.unlessStuck(u, a, u.undo(ctx, host, u.plugin(), a))
 	}
+
 	answer, err := w.undoIfDeleted(ctx, u, a)
 	if err != nil {
 		return w.unlessStuck(u, a, err)

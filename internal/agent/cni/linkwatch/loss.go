@@ -117,6 +117,7 @@ func (w *Watcher) reportLoss(l *watchedLink, next *State) {
 	if !running {
 		return
 	}
+
 	var remedy string
 	switch {
 	case pod.VM: // a new link would not be connected to the VM, and would answer for its address
@@ -135,6 +136,7 @@ func (w *Watcher) reportLoss(l *watchedLink, next *State) {
 		remedy = cause.RemedyAwait
 		l.loss.Repairable = true
 	}
+
 	next.lost++
 	if l.emitted.IsZero() {
 		next.total++

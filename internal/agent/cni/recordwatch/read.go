@@ -34,6 +34,7 @@ func (l *loop) read(key journal.Key) {
 			return // no directory, so no records
 		}
 	}
+
 	// Stat before reading, so that the next scan notices a concurrent write.
 	var before stamp
 	if at, err := os.Lstat(l.store.Path(key)); err == nil {
@@ -44,6 +45,7 @@ func (l *loop) read(key journal.Key) {
 		l.publishError(key, "", fmt.Errorf("record %s: %w: %d bytes, more than %d", key, errLarge, before.size, maxRecord))
 		return
 	}
+
 	file, st, err := l.store.Peek(key)
 	l.reads.Add(1)
 	switch {

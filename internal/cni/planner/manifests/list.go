@@ -54,6 +54,7 @@ func (p *parser) yamlList(doc []byte) bool {
 	if err != nil {
 		return false
 	}
+
 	start := p.offset
 	p.lazyList(n, func(yield func(*yaml.Node) bool) {
 		for i, item := range items {

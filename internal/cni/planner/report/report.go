@@ -38,6 +38,7 @@ func report(ctx context.Context, req protocol.ReportRequest, open func(*netconf.
 	if err != nil {
 		return err
 	}
+
 	reporter, ok := src.(planner.Reporter)
 	pod := planner.PodRef{Namespace: req.PodNamespace, Name: req.PodName, UID: req.PodUID}
 	switch {
@@ -49,6 +50,7 @@ func report(ctx context.Context, req protocol.ReportRequest, open func(*netconf.
 		reporter.Emit(pod, planner.ErrorEvent(planner.ReasonFailed, req.Error))
 		return nil
 	}
+
 	status, err := StatusOf(req.Attachments)
 	if err != nil {
 		return err

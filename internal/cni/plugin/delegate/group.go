@@ -115,6 +115,7 @@ func (k *groupKiller) members(holders map[int]uint64) (map[int]uint64, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	found, confirmed := map[int]proc.Stat{}, map[int]bool{}
 	for _, pid := range pids {
 		s, err := proc.ReadStat(pid)
@@ -131,6 +132,7 @@ func (k *groupKiller) members(holders map[int]uint64) (map[int]uint64, error) {
 			confirmed[s.Group] = true
 		}
 	}
+
 	members := map[int]uint64{}
 	for pid, s := range found {
 		if confirmed[s.Group] && s.Alive {

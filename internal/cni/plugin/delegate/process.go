@@ -61,6 +61,7 @@ func (p *process) run(ctx context.Context) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start: %w", err)
 	}
+
 	if p.started != nil {
 		p.started(groupOf(child.PID))
 	}
@@ -76,6 +77,7 @@ func (p *process) run(ctx context.Context) ([]byte, error) {
 		_, _ = stdin.Write(p.stdin)
 		_ = stdin.Close()
 	}()
+
 	child.AwaitExit()
 	interrupted := context.Cause(ctx)
 	if interrupted != nil {
@@ -83,6 +85,7 @@ func (p *process) run(ctx context.Context) ([]byte, error) {
 		p.killDetached(ctx)
 	}
 	err = child.Wait()
+
 	if out.full {
 		return nil, errFlood
 	}

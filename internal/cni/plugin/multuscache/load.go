@@ -59,6 +59,7 @@ func Load(cniDir, containerID, ifName string) ([]Attachment, error) {
 		return nil, err
 	}
 	defer root.Close()
+
 	data, err := read(root, containerID)
 	if errors.Is(err, fs.ErrNotExist) { // Multus removes it even when its DEL fails
 		return addResults(nil, root, containerID, ifName)
@@ -66,6 +67,7 @@ func Load(cniDir, containerID, ifName string) ([]Attachment, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read cache file: %w", err)
 	}
+
 	entries, err := Parse(data)
 	errs := []error{err}
 	var found []Attachment
@@ -82,6 +84,7 @@ func Load(cniDir, containerID, ifName string) ([]Attachment, error) {
 		a.restorePlugins(e.Plugins, c.Config)
 		found = append(found, a)
 	}
+
 	// Some attachments have only a result file: those hot-plugged through thick Multus' socket,
 	// and those whose scratch entry is corrupt.
 	found, err = addResults(found, root, containerID, ifName)

@@ -56,11 +56,13 @@ func Difference(s *record.Sandbox, p *plan.Plan) *Diff {
 			d.All = append(d.All, s.Attachments[i])
 		}
 	}
+
 	for i := range s.Attachments {
 		if a := &s.Attachments[i]; !a.Selected && !a.Auxiliary {
 			keep(i)
 		}
 	}
+
 	for i := range p.Attachments {
 		want := &p.Attachments[i]
 		if !want.Selected {
@@ -74,6 +76,7 @@ func Difference(s *record.Sandbox, p *plan.Plan) *Diff {
 		d.Attach = append(d.Attach, len(d.All))
 		d.All = append(d.All, record.Attachment{Attachment: *want})
 	}
+
 	for i := range s.Attachments {
 		switch a := &s.Attachments[i]; {
 		case kept[i]:

@@ -118,6 +118,7 @@ func (k *Kubelet) register(ctx context.Context, path string) {
 	if err != nil {
 		return
 	}
+
 	k.mu.Lock()
 	old := k.seen[path]
 	refuse := k.refuse
@@ -125,6 +126,7 @@ func (k *Kubelet) register(ctx context.Context, path string) {
 	if old != nil && os.SameFile(old, info) && old.ModTime().Equal(info.ModTime()) {
 		return
 	}
+
 	const limit = 5 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -133,6 +135,7 @@ func (k *Kubelet) register(ctx context.Context, path string) {
 		return
 	}
 	defer conn.Close()
+
 	client := registerapi.NewRegistrationClient(conn)
 	plugin, err := client.GetInfo(ctx, &registerapi.InfoRequest{})
 	if err != nil {
@@ -143,6 +146,7 @@ func (k *Kubelet) register(ctx context.Context, path string) {
 	if err != nil && refuse == "" {
 		return
 	}
+
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.seen[path] = info

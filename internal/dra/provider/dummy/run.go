@@ -65,6 +65,7 @@ func (r *runner) free(count int, prepared []string, problems map[string]error) [
 		problems[""] = fmt.Errorf("list the host's links: %w", err)
 		return r.published
 	}
+
 	taken := map[string]kernel.Link{}
 	for _, link := range links {
 		if link.Kind == kind && slices.ContainsFunc(link.AltNames, isMark) {
@@ -74,6 +75,7 @@ func (r *runner) free(count int, prepared []string, problems map[string]error) [
 			taken[name] = link
 		}
 	}
+
 	var names []string
 	for i := range count {
 		name := kind + strconv.Itoa(i)

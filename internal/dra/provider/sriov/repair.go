@@ -34,6 +34,7 @@ func (m *Manager) repair(ctx context.Context, row device.Allocation, read vfsByP
 	if !hasSettings && row.Config.Driver == "" {
 		return nil
 	}
+
 	d, s, err := decode(row.PreparedDevice, row.Saved)
 	if err != nil {
 		return err
@@ -43,6 +44,7 @@ func (m *Manager) repair(ctx context.Context, row device.Allocation, read vfsByP
 	if err != nil {
 		return err
 	}
+
 	var vf kernel.VF
 	if hasSettings {
 		if vf, err = m.currentVF(ctx, f, read); err != nil {
@@ -56,6 +58,7 @@ func (m *Manager) repair(ctx context.Context, row device.Allocation, read vfsByP
 			return nil
 		}
 	}
+
 	if err := m.restoreCheckedMAC(f, s); err != nil {
 		return err
 	}

@@ -63,6 +63,7 @@ func (r *runner) scan(spec v2alpha1.SRIOVConfig) provider.Result {
 		r.devices = nil
 		return provider.Result{}
 	}
+
 	now := time.Now()
 	origins := map[pci.Addr]origin{}
 	r.copyOrigins(origins) // before and after, because a claim can start or end during the scan
@@ -71,6 +72,7 @@ func (r *runner) scan(spec v2alpha1.SRIOVConfig) provider.Result {
 	inv := newInventory(functions)
 	inv.origins = origins
 	r.conf.Observe(inv.count, time.Since(now))
+
 	problems := map[string]error{}
 	if err != nil {
 		problems[""] = fmt.Errorf("scan PCI devices: %w", err)
@@ -89,6 +91,7 @@ func (r *runner) scan(spec v2alpha1.SRIOVConfig) provider.Result {
 			}
 		}
 	}
+
 	r.provision(spec, inv, now, problems)
 	held := r.settle(spec, inv, now, problems)
 	r.devices = inv.devices(held)

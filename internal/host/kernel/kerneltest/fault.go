@@ -74,12 +74,14 @@ func (h *Host) call(method string, args ...string) error {
 		}
 	}
 	h.mu.Unlock()
+
 	if step != nil {
 		step(method)
 	}
 	for _, until := range waits {
 		<-until
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, f := range h.faults {

@@ -186,6 +186,7 @@ func (h *Host) setNumVFs(addr pci.Addr, n int) error {
 	case h.numVFs(pf) != 0:
 		return syscall.EBUSY
 	}
+
 	for id := range n {
 		vf := VFAddr(addr, id)
 		f := &function{Function: pci.Function{

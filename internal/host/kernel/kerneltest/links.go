@@ -159,6 +159,7 @@ func (h *Host) Move(from kernel.Namespace, index int, to kernel.Namespace, name 
 	if err := h.call("Move", from.Path, to.Path, name); err != nil {
 		return kernel.Link{}, err
 	}
+
 	var moved kernel.Link
 	err := h.with(from, index, func(source *namespace, l *link) error {
 		target, err := h.namespace(to)
@@ -176,6 +177,7 @@ func (h *Host) Move(from kernel.Namespace, index int, to kernel.Namespace, name 
 				return fmt.Errorf("move link %s: %w", l.Name, err)
 			}
 		}
+
 		l.Up = false
 		l.Name = name
 		l.Addrs = nil

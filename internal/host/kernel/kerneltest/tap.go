@@ -23,6 +23,7 @@ func Tap(t testing.TB, n *kernel.Netns, name string) *os.File {
 	if err := unix.Access("/dev/net/tun", unix.R_OK|unix.W_OK); err != nil {
 		t.Skipf("cannot use /dev/net/tun: %v", err)
 	}
+
 	fd, opened := -1, make(chan error)
 	go func() {
 		runtime.LockOSThread()
@@ -39,6 +40,7 @@ func Tap(t testing.TB, n *kernel.Netns, name string) *os.File {
 		}
 		opened <- errors.Join(err, original.Close(), target.Close())
 	}()
+
 	request, err := unix.NewIfreq(name)
 	if err = errors.Join(err, <-opened); err == nil {
 		request.SetUint16(unix.IFF_TAP | unix.IFF_NO_PI)
@@ -47,6 +49,7 @@ func Tap(t testing.TB, n *kernel.Netns, name string) *os.File {
 	if err != nil {
 		t.Fatalf("create tap %s: %v", name, err)
 	}
+
 	file := os.NewFile(uintptr(fd), name)
 	t.Cleanup(func() { _ = file.Close() }) // the test may have closed it
 	return file

@@ -54,6 +54,7 @@ func run(ctx context.Context, args []string) error {
 		fmt.Fprint(os.Stderr, usage)
 		os.Exit(2)
 	}
+
 	flags := flag.NewFlagSet("lab "+args[0], flag.ExitOnError)
 	nodes := flags.Int("nodes", 1, "number of nodes")
 	switch args[0] {

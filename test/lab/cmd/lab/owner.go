@@ -54,6 +54,7 @@ func up(ctx context.Context, nodes int) error {
 	if err := lab.Build(ctx, lab.OptionsFromEnv()); err != nil {
 		return err
 	}
+
 	logPath, err := cachePath("up.log")
 	if err != nil {
 		return err
@@ -68,6 +69,7 @@ func up(ctx context.Context, nodes int) error {
 		return err
 	}
 	defer progress.Close()
+
 	owner := exec.Command("/proc/self/exe", ownerCommand, "--nodes="+strconv.Itoa(nodes))
 	owner.Stdout = log
 	owner.Stderr = log
@@ -77,6 +79,7 @@ func up(ctx context.Context, nodes int) error {
 		return err
 	}
 	theirs.Close()
+
 	stop := context.AfterFunc(ctx, func() { owner.Process.Signal(syscall.SIGTERM) }) // it may have exited already
 	defer stop()
 	for lines := bufio.NewScanner(progress); lines.Scan(); {
@@ -95,6 +98,7 @@ func own(ctx context.Context, nodes int) error {
 	syscall.CloseOnExec(progressFD)
 	// Keep logging if "lab up" exits early and closes the pipe.
 	out := io.MultiWriter(os.Stderr, bestEffortWriter{progress})
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	socket, err := listen()
@@ -102,6 +106,7 @@ func own(ctx context.Context, nodes int) error {
 		return err
 	}
 	defer socket.Close()
+
 	options := lab.OptionsFromEnv()
 	options.Progress = out
 	cp, err := lab.Up(ctx, options, nodes)
@@ -116,6 +121,7 @@ func own(ctx context.Context, nodes int) error {
 	}
 	path, _ := statePath()
 	defer os.Remove(path)
+
 	go serve(ctx, socket, cp, cancel)
 	fmt.Fprintln(out, "KUBECONFIG="+cp.Kubeconfig)
 	progress.Close()

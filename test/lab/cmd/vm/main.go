@@ -114,6 +114,7 @@ func test(ctx context.Context, store vm.Store, root string, args []string) error
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
+
 	chosen := choose(flags.Args())
 	if err := vm.CheckQEMU(ctx); err != nil {
 		return err
@@ -128,10 +129,12 @@ func test(ctx context.Context, store vm.Store, root string, args []string) error
 			return err
 		}
 	}
+
 	boots := rounds(chosen, *kernel, *pattern)
 	if len(boots) == 0 {
 		return fmt.Errorf("no tests selected for kernel %q", *kernel)
 	}
+
 	m, err := prepare(ctx, store, root, work, chosen)
 	if err != nil {
 		return err

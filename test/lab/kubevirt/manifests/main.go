@@ -44,6 +44,7 @@ func run(url, caFile string) error {
 	if err != nil {
 		return err
 	}
+
 	direct := func(c *admissionv1.WebhookClientConfig) {
 		*c = admissionv1.WebhookClientConfig{URL: new(url + *c.Service.Path), CABundle: ca}
 	}
@@ -54,6 +55,7 @@ func run(url, caFile string) error {
 	for i := range mutating.Webhooks {
 		direct(&mutating.Webhooks[i].ClientConfig)
 	}
+
 	list := metav1.List{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "List"}}
 	add(&list, own)
 	add(&list, strategy.CRDs()...)
