@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
 
 	"github.com/weftnet/weft/api/v2alpha1"
 )
@@ -53,6 +54,7 @@ func TestDriverCRDs(t *testing.T) {
 		if len(docs) != 1 {
 			t.Fatalf("%s holds %d documents", file, len(docs))
 		}
+
 		text, err := json.Marshal(*strict[map[string]any](t, file, docs[0]))
 		if err != nil {
 			t.Fatal(err)
@@ -61,23 +63,29 @@ func TestDriverCRDs(t *testing.T) {
 		if err := json.Unmarshal(text, &d); err != nil {
 			t.Fatal(err)
 		}
+
 		if d.Metadata.Name != want.plural+"."+v2alpha1.Group || d.Spec.Group != v2alpha1.Group || d.Spec.Scope != "Cluster" {
 			t.Errorf("%s defines %s of %s, %s", file, d.Metadata.Name, d.Spec.Group, d.Spec.Scope)
 		}
 		names := d.Spec.Names
-		if names.Kind != want.kind || names.ListKind != want.kind+"List" || names.Plural != want.plural || names.Singular != strings.ToLower(want.kind) {
-			t.Errorf("%s: names %+v", file, names)
-		}
+		assert.Equal(t, want.kind, names.Kind, file)
+		assert.Equal(t, want.kind+"List", names.ListKind, file)
+		assert.Equal(t, want.plural, names.Plural, file)
+		assert.Equal(t, strings.ToLower(want.kind), names.Singular, file)
 		if !slices.Equal(names.ShortNames, []string{want.short}) || !slices.Equal(names.Categories, []string{"cilium"}) {
 			t.Errorf("%s: short names %q, categories %q", file, names.ShortNames, names.Categories)
 		}
+
 		if len(d.Spec.Versions) != 1 {
 			t.Fatalf("%s has %d versions", file, len(d.Spec.Versions))
 		}
 		v := d.Spec.Versions[0]
-		if _, status := v.Subresources["status"]; v.Name != v2alpha1.Version || !v.Served || !v.Storage || !status {
-			t.Errorf("%s: version %+v", file, v)
-		}
+		_, status := v.Subresources["status"]
+		assert.Equal(t, v2alpha1.Version, v.Name, file)
+		assert.True(t, v.Served, file)
+		assert.True(t, v.Storage, file)
+		assert.True(t, status, file)
+
 		var columns []string
 		for _, c := range v.AdditionalPrinterColumns {
 			columns = append(columns, c.Name)

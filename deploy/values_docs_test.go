@@ -65,7 +65,7 @@ func TestChartAcceptsDocumentedValues(t *testing.T) {
 			for _, value := range helmValues(root, line) {
 				seen++
 				if err := checkValue(root, value); err != nil {
-					t.Errorf("%s:%d: %v", name, i+1, err)
+					t.Errorf("%s:%d: the chart refuses a documented value: %v", name, i+1, err)
 				}
 			}
 		}

@@ -18,6 +18,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/internal/cli/sandbox"
 	"github.com/weftnet/weft/internal/cni/selection"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
@@ -207,7 +209,7 @@ func TestExamples(t *testing.T) {
 			}
 			for _, p := range r.Probes {
 				if p.Error != "" {
-					t.Errorf("%s: %s -> %s: %s", p.Network, p.From, p.To, p.Error)
+					t.Errorf("network %s: the ping from %s to %s failed: %s", p.Network, p.From, p.To, p.Error)
 				}
 			}
 			if got := strings.Join(lines(t, e.name, r), "\n"); got != strings.TrimSpace(e.want) {
@@ -286,9 +288,13 @@ func checkStatus(t *testing.T, p sandbox.Pod) {
 		for _, a := range i.Addresses {
 			ips = append(ips, a.Addr().String())
 		}
-		if s.Name != i.Network || s.Interface != i.Name || s.MAC != i.MAC || s.Default != (at == 0) || !slices.Equal(s.IPs, ips) ||
-			s.MTU != 0 && s.MTU != i.MTU {
-			t.Errorf("pod %s: entry %+v of interface %+v", p.Name, s, i)
+		assert.Equal(t, i.Network, s.Name, p.Name)
+		assert.Equal(t, i.Name, s.Interface, p.Name)
+		assert.Equal(t, i.MAC, s.MAC, p.Name)
+		assert.Equal(t, at == 0, s.Default, p.Name)
+		assert.Equal(t, ips, s.IPs, p.Name)
+		if s.MTU != 0 {
+			assert.Equal(t, i.MTU, s.MTU, p.Name)
 		}
 		for _, g := range s.Gateway {
 			gateway, err := netip.ParseAddr(g)

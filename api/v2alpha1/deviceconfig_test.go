@@ -35,7 +35,7 @@ func TestParseParameters(t *testing.T) {
 	} {
 		got, err := v2alpha1.ParseParameters([]byte(c.raw))
 		if err != nil {
-			t.Errorf("%s: %v", c.raw, err)
+			t.Errorf("parse %s: %v", c.raw, err)
 		}
 		if d := cmp.Diff(c.want, got); d != "" {
 			t.Errorf("%s (-want +got):\n%s", c.raw, d)
@@ -145,7 +145,7 @@ func TestMerge(t *testing.T) {
 	} {
 		got, err := v2alpha1.Merge(raws(c.entries))
 		if err != nil {
-			t.Errorf("%s: %v", c.entries, err)
+			t.Errorf("merge %s: %v", c.entries, err)
 		}
 		if d := cmp.Diff(c.want, got); d != "" {
 			t.Errorf("%s (-want +got):\n%s", c.entries, d)
@@ -192,7 +192,7 @@ func TestParseStored(t *testing.T) {
 	} {
 		got, err := v2alpha1.ParseStored([]byte(c.raw))
 		if (err == nil) != c.ok || got != c.want {
-			t.Errorf("%s: %+v, %v", c.raw, got, err)
+			t.Errorf("ParseStored(%s) = %+v, %v; want %+v and success %t", c.raw, got, err, c.want, c.ok)
 		}
 	}
 }
@@ -240,10 +240,19 @@ func FuzzParseParameters(f *testing.F) {
 			t.Errorf("%q becomes %s becomes %+v, %v", a, text, again, err)
 		}
 		merged, err := v2alpha1.Merge([][]byte{a, b})
-		if over, bErr := v2alpha1.ParseParameters(b); (err == nil) != (bErr == nil) {
-			t.Errorf("merge with %q: %v, alone: %v", b, err, bErr)
-		} else if err == nil && (over.VLAN != 0 && merged.VLAN != over.VLAN || over.PodIfName != "" && merged.PodIfName != over.PodIfName) {
-			t.Errorf("merge with %q is %+v", b, merged)
+		over, errAlone := v2alpha1.ParseParameters(b)
+		if (err == nil) != (errAlone == nil) {
+			t.Errorf("merge with %q: got the error %v, want one exactly if it fails alone: %v", b, err, errAlone)
+		}
+		if err != nil {
+			return
+		}
+
+		if over.VLAN != 0 && merged.VLAN != over.VLAN {
+			t.Errorf("merge with %q has the VLAN %d, want %d", b, merged.VLAN, over.VLAN)
+		}
+		if over.PodIfName != "" && merged.PodIfName != over.PodIfName {
+			t.Errorf("merge with %q has the name %q, want %q", b, merged.PodIfName, over.PodIfName)
 		}
 	})
 }
@@ -254,7 +263,7 @@ func FuzzParseStored(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		if c, err := v2alpha1.ParseStored(raw); err != nil && c != (v2alpha1.DeviceConfig{}) {
-			t.Errorf("%q: %+v, %v", raw, c, err)
+			t.Errorf("ParseStored(%q) = %+v, %v; want an empty configuration with an error", raw, c, err)
 		}
 	})
 }

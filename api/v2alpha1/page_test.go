@@ -5,6 +5,7 @@ package v2alpha1_test
 
 import (
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -33,9 +34,10 @@ func TestReferenceDocumentsEveryField(t *testing.T) {
 			if name == "deviceManagerConfigs" || name == "pools" || name == "ifaces" { // documented through their subfields
 				name += "."
 			}
-			if !strings.Contains(page, "`"+name+"`") && !strings.Contains(page, "."+name+"`") && !strings.Contains(page, "`"+strings.TrimSuffix(name, ".")) &&
-				!strings.Contains(page, "."+strings.TrimSuffix(name, ".")+"[]") {
-				t.Errorf("the reference does not document %s of %T", name, v)
+			parent := strings.TrimSuffix(name, ".")
+			spellings := []string{"`" + name + "`", "." + name + "`", "`" + parent, "." + parent + "[]"}
+			if !slices.ContainsFunc(spellings, func(s string) bool { return strings.Contains(page, s) }) {
+				t.Errorf("the reference does not document %s of %T, want one of %q", name, v, spellings)
 			}
 		}
 	}

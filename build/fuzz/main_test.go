@@ -114,7 +114,7 @@ func TestGuided(t *testing.T) {
 		f := &fuzzer{root: dir, work: t.TempDir(), cache: t.TempDir(), each: each}
 		program, path, err := f.build(t.Context(), "./a")
 		if err != nil || path != "example.com/m/a" {
-			t.Fatalf("%q, %v", path, err)
+			t.Fatalf("got %q, %v; want the package example.com/m/a", path, err)
 		}
 		f.each = time.Second
 		return f, program

@@ -78,7 +78,7 @@ func TestSkipWithoutKernelReason(t *testing.T) {
 func TestRun(t *testing.T) {
 	var out strings.Builder
 	if err := run(t.Context(), []string{"-trimpath", "-vet=off", "-run", "^TestReport$", "."}, &out, true); err != nil {
-		t.Fatalf("%v\n%s", err, out.String())
+		t.Fatalf("run the tests: %v\n%s", err, out.String())
 	}
 	if !strings.HasSuffix(out.String(), "1 tests passed, 0 skipped\n") {
 		t.Errorf("got %q", out.String())
@@ -96,7 +96,7 @@ func TestOnlyCIBypassesTheCache(t *testing.T) {
 		for range 2 {
 			out.Reset()
 			if err := run(t.Context(), []string{"-trimpath", "-vet=off", "-run", "^TestReport$", "."}, &out, strict); err != nil {
-				t.Fatalf("%v\n%s", err, out.String())
+				t.Fatalf("run the tests: %v\n%s", err, out.String())
 			}
 		}
 		if cached := strings.Contains(out.String(), "(cached)"); cached != want {

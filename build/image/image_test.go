@@ -17,13 +17,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/build/image/oci"
 )
@@ -98,6 +99,7 @@ func unpack(t *testing.T, archive []byte, mode int64) map[string][]byte {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		name := filepath.Clean(h.Name)
 		if !dirs[filepath.Dir(name)] {
 			t.Errorf("%s comes before its directory, so only root can copy the archive with skopeo", name)
@@ -106,13 +108,16 @@ func unpack(t *testing.T, archive []byte, mode int64) map[string][]byte {
 			dirs[name] = true
 			continue
 		}
+
 		b, err := io.ReadAll(r)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if h.Uid != 0 || h.Gid != 0 || h.Uname != "" || !h.ModTime.Equal(time.Unix(0, 0)) || h.Mode != mode {
-			t.Errorf("header of %s: %+v", h.Name, h)
-		}
+		assert.Zero(t, h.Uid, h.Name)
+		assert.Zero(t, h.Gid, h.Name)
+		assert.Empty(t, h.Uname, h.Name)
+		assert.WithinDuration(t, time.Unix(0, 0), h.ModTime, 0, h.Name)
+		assert.Equal(t, mode, h.Mode, h.Name)
 		files[h.Name] = b
 	}
 }
@@ -125,7 +130,7 @@ func decode[T any](t *testing.T, files map[string][]byte, name string) T {
 		t.Fatalf("the archive has no %s", name)
 	}
 	if err := json.Unmarshal(b, &v); err != nil {
-		t.Fatalf("%s: %v", name, err)
+		t.Fatalf("decode %s: %v", name, err)
 	}
 	return v
 }
@@ -183,20 +188,20 @@ func TestReadBack(t *testing.T) {
 			DiffIDs []string `json:"diff_ids"`
 		}
 	}](t, files, blobOf(t, files, manifest.Config))
-	if config.Architecture != "amd64" || config.OS != "linux" || config.RootFS.Type != "layers" ||
-		!slices.Equal(config.Config.Entrypoint, []string{"/first"}) ||
-		!slices.Equal(config.RootFS.DiffIDs, []string{manifest.Layers[0].Digest}) {
-		t.Errorf("config: %+v", config)
-	}
+	assert.Equal(t, "amd64", config.Architecture)
+	assert.Equal(t, "linux", config.OS)
+	assert.Equal(t, "layers", config.RootFS.Type)
+	assert.Equal(t, []string{"/first"}, config.Config.Entrypoint)
+	assert.Equal(t, []string{manifest.Layers[0].Digest}, config.RootFS.DiffIDs)
 
 	docker := decode[[]struct {
 		Config           string
 		RepoTags, Layers []string
 	}](t, files, "manifest.json")
-	if len(docker) != 1 || docker[0].Config != blobOf(t, files, manifest.Config) ||
-		!slices.Equal(docker[0].RepoTags, []string{reference}) || !slices.Equal(docker[0].Layers, []string{layer}) {
-		t.Errorf("manifest.json: %+v", docker)
-	}
+	require.Len(t, docker, 1)
+	assert.Equal(t, blobOf(t, files, manifest.Config), docker[0].Config)
+	assert.Equal(t, []string{reference}, docker[0].RepoTags)
+	assert.Equal(t, []string{layer}, docker[0].Layers)
 
 	root := unpack(t, files[layer], 0o755)
 	if d := cmp.Diff(map[string][]byte{"first": read(t, first), "second": read(t, second)}, root); d != "" {
@@ -347,7 +352,7 @@ func TestAlias(t *testing.T) {
 	}
 	for _, wrong := range []string{"other=second", "first=first", "=first", "..=first"} {
 		if err := run(filepath.Join(t.TempDir(), "image.tar"), reference, []string{first, wrong}, io.Discard); err == nil || !strings.Contains(err.Error(), wrong) {
-			t.Errorf("%s: %v", wrong, err)
+			t.Errorf("%s: got the error %v, want one that names it", wrong, err)
 		}
 	}
 }

@@ -25,31 +25,83 @@ func TestRun(t *testing.T) {
 		}
 	}
 	named := func() (string, error) { return " Host-1 \n", nil }
+
 	for name, c := range map[string]struct {
 		args           []string
 		hostname       func() (string, error)
 		code           int
 		stdout, stderr string // exact, or a substring if it starts with "…"
 	}{
-		"help":            {[]string{"--help"}, named, 0, usage, ""},
-		"help command":    {[]string{"help"}, named, 0, usage, ""},
-		"help of one":     {[]string{"install", "-h"}, named, 0, usage, ""},
-		"version":         {[]string{"--version"}, named, 0, "…weft-agent ", ""},
-		"unknown command": {[]string{"frob"}, named, 2, "", "weft-agent: unknown command \"frob\"; valid commands: run, check-config, install, uninstall, withdraw, self-test, dhcp-daemon\nSee weft-agent --help.\n"},
-		"unknown flag":    {[]string{"--frob"}, named, 2, "", "weft-agent: flag provided but not defined: -frob\nSee weft-agent --help.\n"},
-		"an argument":     {[]string{"run", "x"}, named, 2, "", "weft-agent: unexpected argument \"x\"\nSee weft-agent --help.\n"},
-		"another's flag":  {[]string{"install", "--force"}, named, 2, "", "weft-agent: flag --force belongs to weft-agent uninstall\nSee weft-agent --help.\n"},
-		"a good file":     {[]string{"check-config", "--config", good}, named, 0, "the configuration is valid\n", ""},
-		"flags first":     {[]string{"check-config", "--config", good, "--node-name", "B"}, named, 2, "", "…flag --node-name: nodeName: \"B\" is not a valid node name"},
-		"the alias":       {[]string{"check-config", "--config", good, "--enable-cilium-network-driver"}, named, 0, "the configuration is valid\n", ""},
-		"a bad file": {
-			[]string{"run", "--config", bad},
-			named, 2, "",
-			"weft-agent: " + bad + ":2: x: unknown key\nweft-agent: " + bad + ":3: cni.binDir: \"bin\" is not an absolute path\n",
+		"help":         {args: []string{"--help"}, hostname: named, code: 0, stdout: usage},
+		"help command": {args: []string{"help"}, hostname: named, code: 0, stdout: usage},
+		"help of one":  {args: []string{"install", "-h"}, hostname: named, code: 0, stdout: usage},
+		"version":      {args: []string{"--version"}, hostname: named, code: 0, stdout: "…weft-agent "},
+		"unknown command": {
+			args:     []string{"frob"},
+			hostname: named,
+			code:     2,
+			stderr:   "weft-agent: unknown command \"frob\"; valid commands: run, check-config, install, uninstall, withdraw, self-test, dhcp-daemon\nSee weft-agent --help.\n",
 		},
-		"no file":            {[]string{"--config", dir + "/none"}, named, 2, "", "weft-agent: " + dir + "/none: cannot be read: no such file or directory\n"},
-		"no name":            {[]string{"check-config"}, func() (string, error) { return "", errors.New("none") }, 2, "", "…weft-agent: nodeName: is not set"},
-		"nothing to install": {[]string{"install", "--config", good, "--source", dir + "/none"}, named, 1, "", "…weft-agent: "},
+		"unknown flag": {
+			args:     []string{"--frob"},
+			hostname: named,
+			code:     2,
+			stderr:   "weft-agent: flag provided but not defined: -frob\nSee weft-agent --help.\n",
+		},
+		"an argument": {
+			args:     []string{"run", "x"},
+			hostname: named,
+			code:     2,
+			stderr:   "weft-agent: unexpected argument \"x\"\nSee weft-agent --help.\n",
+		},
+		"another's flag": {
+			args:     []string{"install", "--force"},
+			hostname: named,
+			code:     2,
+			stderr:   "weft-agent: flag --force belongs to weft-agent uninstall\nSee weft-agent --help.\n",
+		},
+		"a good file": {
+			args:     []string{"check-config", "--config", good},
+			hostname: named,
+			code:     0,
+			stdout:   "the configuration is valid\n",
+		},
+		"flags first": {
+			args:     []string{"check-config", "--config", good, "--node-name", "B"},
+			hostname: named,
+			code:     2,
+			stderr:   "…flag --node-name: nodeName: \"B\" is not a valid node name",
+		},
+		"the alias": {
+			args:     []string{"check-config", "--config", good, "--enable-cilium-network-driver"},
+			hostname: named,
+			code:     0,
+			stdout:   "the configuration is valid\n",
+		},
+		"a bad file": {
+			args:     []string{"run", "--config", bad},
+			hostname: named,
+			code:     2,
+			stderr:   "weft-agent: " + bad + ":2: x: unknown key\nweft-agent: " + bad + ":3: cni.binDir: \"bin\" is not an absolute path\n",
+		},
+		"no file": {
+			args:     []string{"--config", dir + "/none"},
+			hostname: named,
+			code:     2,
+			stderr:   "weft-agent: " + dir + "/none: cannot be read: no such file or directory\n",
+		},
+		"no name": {
+			args:     []string{"check-config"},
+			hostname: func() (string, error) { return "", errors.New("none") },
+			code:     2,
+			stderr:   "…weft-agent: nodeName: is not set",
+		},
+		"nothing to install": {
+			args:     []string{"install", "--config", good, "--source", dir + "/none"},
+			hostname: named,
+			code:     1,
+			stderr:   "…weft-agent: ",
+		},
 	} {
 		var stdout, stderr bytes.Buffer
 		h := host{hostname: c.hostname, stdout: &stdout, stderr: &stderr}
@@ -63,6 +115,7 @@ func TestRun(t *testing.T) {
 			}
 		}
 	}
+
 	if _, err := os.Stat(filepath.Join(dir, "run")); err == nil {
 		t.Error("socketDir was created")
 	}

@@ -60,7 +60,7 @@ func TestRun(t *testing.T) {
 func TestUsage(t *testing.T) {
 	o, err := parse(nil, "here")
 	if err != nil || o.config.Namespace != "here" {
-		t.Errorf("%+v, %v", o, err)
+		t.Errorf("got %+v, %v; want the namespace here", o, err)
 	}
 	flagsOf(&o).VisitAll(func(f *flag.Flag) {
 		if !strings.Contains(usage, "--"+f.Name) {

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/internal/kube/kubetest"
@@ -27,6 +29,7 @@ func TestClaimedWithoutAgent(t *testing.T) {
 	if err := os.WriteFile(netns, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	s := kubetest.New(t)
 	s.Apply(pod("web", "") + "---\n" + strings.Replace(pod("other", ""), "uid: u1", "uid: u2", 1))
 	conf, err := json.Marshal(map[string]any{
@@ -38,6 +41,7 @@ func TestClaimedWithoutAgent(t *testing.T) {
 		t.Fatal(err)
 	}
 	prepared(t, filepath.Join(dir, "state", "devices"), "u1")
+
 	for name, refused := range map[string]bool{"web": true, "other": false} {
 		cmd := exec.CommandContext(t.Context(), filepath.Join(programs(t), "weft-cni"))
 		cmd.Env = []string{
@@ -50,8 +54,11 @@ func TestClaimedWithoutAgent(t *testing.T) {
 			t.Fatal(err)
 		}
 		text := strings.ReplaceAll(string(out), " ", "")
-		if failed := cmd.ProcessState.ExitCode() != 0; failed != refused || failed && (!strings.Contains(text, `"code":11`) || !strings.Contains(string(out), "the pod's DRA devices require weft-agent")) {
-			t.Errorf("ADD of %s: exit %d: %s", name, cmd.ProcessState.ExitCode(), out)
+		failed := cmd.ProcessState.ExitCode() != 0
+		assert.Equal(t, refused, failed, name)
+		if failed {
+			assert.Contains(t, text, `"code":11`, name)
+			assert.Contains(t, string(out), "the pod's DRA devices require weft-agent", name)
 		}
 	}
 }

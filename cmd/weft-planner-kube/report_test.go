@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
@@ -188,10 +190,13 @@ func TestAnnotationEvents(t *testing.T) {
 	}
 	eventually.True(t, "the second event", func() bool { return len(s.Events("default")) > 1 })
 	got := s.Events("default")
-	if len(got) != 2 || got[0].Reason != "InvalidNetworks" || got[0].Pod != "web" || !strings.Contains(err.Error(), got[0].Message) ||
-		got[1].Reason != "QuestionableNetworks" || got[1].Pod != "odd" || !strings.Contains(got[1].Message, "colour") {
-		t.Errorf("events %+v", got)
-	}
+	require.Len(t, got, 2)
+	assert.Equal(t, "InvalidNetworks", got[0].Reason)
+	assert.Equal(t, "web", got[0].Pod)
+	assert.ErrorContains(t, err, got[0].Message)
+	assert.Equal(t, "QuestionableNetworks", got[1].Reason)
+	assert.Equal(t, "odd", got[1].Pod)
+	assert.Contains(t, got[1].Message, "colour")
 }
 
 // The response must not wait for its event: short is less than the event timeout.

@@ -202,14 +202,16 @@ func TestRun(t *testing.T) {
 		code           int
 		stdout, stderr string // substrings
 	}{
-		"help":        {[]string{"--help"}, "", 0, `"manifests": "/etc/weft/manifests"`, ""},
-		"version":     {[]string{"--version"}, "", 0, "planner protocol versions 1\n", ""},
-		"wrong flag":  {[]string{"--frobnicate"}, "", 2, "", "weft-planner: flag provided but not defined: -frobnicate; see weft-planner --help\n"},
-		"an argument": {[]string{"x"}, "", 2, "", "weft-planner: unexpected argument \"x\"; see weft-planner --help\n"},
-		"nothing":     {nil, "", 0, "", ""},
-		"half a frame": {
-			nil, "\x00\x00", 1, "", "weft-planner: serve planner: receive message: unexpected EOF\n",
+		"help":    {args: []string{"--help"}, code: 0, stdout: `"manifests": "/etc/weft/manifests"`},
+		"version": {args: []string{"--version"}, code: 0, stdout: "planner protocol versions 1\n"},
+		"wrong flag": {
+			args:   []string{"--frobnicate"},
+			code:   2,
+			stderr: "weft-planner: flag provided but not defined: -frobnicate; see weft-planner --help\n",
 		},
+		"an argument":  {args: []string{"x"}, code: 2, stderr: "weft-planner: unexpected argument \"x\"; see weft-planner --help\n"},
+		"nothing":      {code: 0},
+		"half a frame": {stdin: "\x00\x00", code: 1, stderr: "weft-planner: serve planner: receive message: unexpected EOF\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var stdout, stderr bytes.Buffer

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 )
 
 // With the real agent and plugin, an ADD makes no API reads and one write. DEL works without the
@@ -133,6 +135,7 @@ func TestEndpoints(t *testing.T) {
 	r.server.Apply(r.pod("web", "neta") + "\n---\n" + r.pod("waits", "neta,netz"))
 	r.startReady()
 	r.add("web", "neta")
+
 	seen := []string{}
 	for path, parts := range map[string][]string{
 		"/healthz": {"ok"},
@@ -146,7 +149,7 @@ func TestEndpoints(t *testing.T) {
 	} {
 		code, text := r.get(path)
 		if code != 200 {
-			t.Errorf("%s: %d %s", path, code, text)
+			t.Errorf("got the error %vT %s = %d %s, want 200", path, code, text)
 		}
 		for _, part := range parts {
 			if !strings.Contains(text, part) {
@@ -155,6 +158,7 @@ func TestEndpoints(t *testing.T) {
 		}
 		seen = append(seen, text)
 	}
+
 	r.await("the ADD is measured", func() bool {
 		_, text := r.get("/metrics")
 		return strings.Contains(text, `weft_cni_duration_seconds_count{plugin="",verb="ADD"} 1`) &&
@@ -162,6 +166,7 @@ func TestEndpoints(t *testing.T) {
 			strings.Contains(text, "weft_lane_wait_seconds_count 1") && strings.Contains(text, `weft_records{state="finished"} 1`)
 	})
 	seen = append(seen, r.checkDebugSocket()...)
+
 	r.stop()
 	seen = append(seen, r.agent.log.String())
 	for _, text := range seen {
@@ -196,26 +201,42 @@ func (r *rig) checkDebugSocket() []string {
 		t.Fatal(err)
 	}
 	n := node.State
-	if n.Name != "n1" || !n.Ready || !n.Conf.Published || filepath.Base(n.Conf.Primary) != "10-primary.conflist" || !n.Cache.Synced ||
-		n.Counts.Pods != 2 || n.Counts.Networks != 1 || n.Counts.Records != 1 || len(n.Conditions) == 0 {
-		t.Errorf("node %+v", n)
-	}
+	assert.Equal(t, "n1", n.Name)
+	assert.True(t, n.Ready, "n.Ready")
+	assert.True(t, n.Conf.Published, "n.Conf.Published")
+	assert.Equal(t, "10-primary.conflist", filepath.Base(n.Conf.Primary))
+	assert.True(t, n.Cache.Synced, "n.Cache.Synced")
+	assert.Equal(t, 2, n.Counts.Pods)
+	assert.Equal(t, 1, n.Counts.Networks)
+	assert.Equal(t, 1, n.Counts.Records)
+	assert.NotEmpty(t, n.Conditions)
+
 	pods, err := c.Pods(t.Context(), "", "")
 	if err != nil || len(pods.Pods) != 2 {
 		t.Fatalf("%v, pods %+v", err, pods)
 	}
 	waits, web := pods.Pods[0], pods.Pods[1]
-	if waits.Name != "waits" || len(waits.Sandboxes) != 0 || web.Name != "web" || len(web.Sandboxes) != 1 || !web.Cached || web.NetworkStatus.State != "written" {
-		t.Errorf("pods %+v", pods.Pods)
-	}
+	assert.Equal(t, "waits", waits.Name)
+	assert.Empty(t, waits.Sandboxes)
+	assert.Equal(t, "web", web.Name)
+	require.Len(t, web.Sandboxes, 1)
+	assert.True(t, web.Cached, "web.Cached")
+	assert.Equal(t, "written", web.NetworkStatus.State)
+
 	a := web.Sandboxes[0].Attachments[1]
-	if a.Network != "default/neta" || a.Interface != "net1" || a.MAC != "02:00:00:00:00:01" || a.Phase != "done" || a.Addresses[0] != "10.2.0.7/24" || a.Plugins[0] != "pb" {
-		t.Errorf("attachment %+v", a)
-	}
+	assert.Equal(t, "default/neta", a.Network)
+	assert.Equal(t, "net1", a.Interface)
+	assert.Equal(t, "02:00:00:00:00:01", a.MAC)
+	assert.Equal(t, "done", a.Phase)
+	assert.Equal(t, "10.2.0.7/24", a.Addresses[0])
+	assert.Equal(t, "pb", a.Plugins[0])
+
 	networks, err := c.Networks(t.Context(), "")
-	if err != nil || len(networks.Networks) != 1 || networks.Networks[0].Pods != 1 || networks.Networks[0].Types[0] != "pb" {
-		t.Errorf("%v, networks %+v", err, networks)
-	}
+	require.NoError(t, err)
+	require.Len(t, networks.Networks, 1)
+	assert.Equal(t, 1, networks.Networks[0].Pods)
+	assert.Equal(t, "pb", networks.Networks[0].Types[0])
+
 	good, err := c.Explain(t.Context(), "default", "web")
 	if err != nil || len(good.Plan.Attachments) != 2 || len(good.Plan.Faults) != 0 {
 		t.Errorf("%v, plan %+v", err, good)

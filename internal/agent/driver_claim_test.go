@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	drapb "k8s.io/kubelet/pkg/apis/dra/v1"
 
 	"github.com/weftnet/weft/internal/agent/config"
@@ -162,17 +164,20 @@ func handOver(t *testing.T, a *Agent, machine *kerneltest.Host, server *kubetest
 	if _, err := s.Prepared("u2"); err == nil || !strings.Contains(err.Error(), "claim default/net is in use by the pod with UID u1") {
 		t.Errorf("the second pod: %v", err)
 	}
+
 	// A pod that has not reached the cache is waited for. TestRetryUntilCached covers the timing.
 	server.Apply(`{"kind":"Pod","metadata":{"name":"third","uid":"u3"},"spec":{"nodeName":"n1"}}`)
 	eventually.True(t, "a pod without claims to be admitted", func() bool {
 		names, err := s.Prepared("u3")
 		return err == nil && len(names) == 0
 	})
+
 	drawn, name := a.claimedDevices("u1")
 	want := map[string][]string{driverName + "/fast": {string(kerneltest.VFAddr(pf, 0))}}
 	if d := cmp.Diff(want, drawn); d != "" || name != driverName {
 		t.Errorf("devices of %s for networks (-want +got):\n%s", name, d)
 	}
+
 	req := protocol.HandoverRequest{Sandbox: plan.Sandbox{ContainerID: "cid", Netns: podNetns}, PodNamespace: "default", PodName: "web", PodUID: "u1", IfNames: []string{"eth0"}}
 	if err := s.Handover(t.Context(), req); err != nil {
 		t.Fatal(err)
@@ -180,10 +185,12 @@ func handOver(t *testing.T, a *Agent, machine *kerneltest.Host, server *kubetest
 	if link, err := machine.Link(kernel.Namespace{Path: podNetns}, "net9"); err != nil || !link.Up {
 		t.Errorf("in the pod: %+v %v", link, err)
 	}
+
 	claims := a.driver.Claims()
-	if len(claims) != 1 || claims[0].Pod != "web" || len(claims[0].Devices) != 1 || claims[0].Devices[0].VLAN != 7 {
-		t.Errorf("claims: %+v", claims)
-	}
+	require.Len(t, claims, 1)
+	assert.Equal(t, "web", claims[0].Pod)
+	require.Len(t, claims[0].Devices, 1)
+	assert.Equal(t, 7, claims[0].Devices[0].VLAN)
 	if used, what := a.driver.InUse(kerneltest.VFAddr(pf, 0)); !used || what != "claim default/net" {
 		t.Errorf("in use: %t %q", used, what)
 	}

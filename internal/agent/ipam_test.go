@@ -27,7 +27,7 @@ func newIPAMRig(t *testing.T, ipamType string) *rig {
 	r := newRig(t)
 	r.config["ipam"] = map[string]any{"enabled": true, "order": "lowest", "takeOverWhereabouts": ipamType == "whereabouts"}
 	if out, err := r.command("install").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("install the plugin: %v: %s", err, out)
 	}
 	binDir := r.config["cni"].(map[string]any)["binDir"].(string)
 	if err := os.WriteFile(filepath.Join(binDir, "addressed"), []byte("#!/bin/sh\nexec "+binDir+"/weft-ipam\n"), 0o755); err != nil {

@@ -74,7 +74,7 @@ func (r *istioRig) wantRuns(want int, secondary bool) {
 	r.t.Helper()
 	r.write(r.dir+"/istio-calls", "")
 	if out, err := exec.Command(r.runtime, r.confDir(), r.binDir(), r.dir+"/cache", r.netns, "web", "neta").CombinedOutput(); err != nil {
-		r.t.Fatalf("%v\n%s", err, out)
+		r.t.Fatalf("start and stop a pod: %v\n%s", err, out)
 	}
 	got, calls := strings.Count(r.read(r.dir+"/istio-calls"), "ADD"), r.calls()
 	if got != want || slices.Contains(calls, "pb ADD net1") != secondary {
@@ -86,7 +86,7 @@ func (r *istioRig) removeWeft() {
 	r.t.Helper()
 	r.stop()
 	if out, err := r.command("uninstall").CombinedOutput(); err != nil {
-		r.t.Fatalf("%v\n%s", err, out)
+		r.t.Fatalf("uninstall: %v\n%s", err, out)
 	}
 }
 

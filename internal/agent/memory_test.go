@@ -8,11 +8,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/stretchr/testify/assert"
 
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/protocol"
@@ -193,8 +194,9 @@ func (r *rig) showsTypes(networks int) {
 		r.t.Fatalf("%v, %d networks", err, len(all.Networks))
 	}
 	for _, n := range all.Networks {
-		if strings.HasPrefix(n.Name, "big") && (n.Problem != "" || !slices.Equal(n.Types, []string{"pb"})) {
-			r.t.Errorf("%+v", n)
+		if strings.HasPrefix(n.Name, "big") {
+			assert.Empty(r.t, n.Problem)
+			assert.Equal(r.t, []string{"pb"}, n.Types)
 		}
 	}
 }

@@ -166,7 +166,7 @@ func TestTwoAgents(t *testing.T) {
 	cmd := r.command()
 	out, err := cmd.CombinedOutput()
 	if exit, ok := err.(*exec.ExitError); !ok || exit.ExitCode() != 1 || !strings.Contains(string(out), "another agent is already using") { //nolint:errorlint // it is that very one
-		t.Errorf("%v\n%s", err, out)
+		t.Errorf("the second agent ended with %v, want exit code 1 and a message about the first:\n%s", err, out)
 	}
 	if !r.node().Ready {
 		t.Error("the first agent is not ready any more")

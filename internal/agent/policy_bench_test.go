@@ -116,6 +116,7 @@ func BenchmarkPolicyPeers(b *testing.B) {
 				r.server.Apply(r.pod(name, "lan"))
 				r.await("the list of peers", func() bool { code, _ := r.cni("ADD", name, podAnnotations("lan")); return code == 0 })
 			}
+
 			var took []time.Duration
 			for b.Loop() {
 				start := time.Now()
@@ -126,6 +127,7 @@ func BenchmarkPolicyPeers(b *testing.B) {
 				r.server.Delete("pods", "default", "new")
 				r.awaitOnly("after the peer has left", web)
 			}
+
 			b.ReportMetric(0, "ns/op")
 			b.ReportMetric(median(took), "ms-median")
 			b.ReportMetric(slices.Max(took).Seconds()*1000, "ms-max")

@@ -29,12 +29,29 @@ func TestExplanationFromFilesAgreesWithPackets(t *testing.T) {
 		name, ipam, networks, peer, vm string
 		allowed                        bool
 	}{
-		{"a requested address in a block", static, requests, "{ipBlock: {cidr: 10.9.0.16/28}}", "", true},
-		{"a requested address in an exception", static, requests, "{ipBlock: {cidr: 0.0.0.0/0, except: [10.9.0.20/32]}}", "", false},
-		{"a requested address and a selector", static, requests, byLabel, "", true},
-		{"the NAD's address in a block", fixed, "from", "{ipBlock: {cidr: 10.9.0.16/28}}", "", true},
-		{"no IPAM and a selector", "", "from", byLabel, "", false},
-		{"KubeVirt's label", fixed, "from", byName, vm, true},
+		{
+			name:     "a requested address in a block",
+			ipam:     static,
+			networks: requests,
+			peer:     "{ipBlock: {cidr: 10.9.0.16/28}}",
+			allowed:  true,
+		},
+		{
+			name:     "a requested address in an exception",
+			ipam:     static,
+			networks: requests,
+			peer:     "{ipBlock: {cidr: 0.0.0.0/0, except: [10.9.0.20/32]}}",
+		},
+		{name: "a requested address and a selector", ipam: static, networks: requests, peer: byLabel, allowed: true},
+		{
+			name:     "the NAD's address in a block",
+			ipam:     fixed,
+			networks: "from",
+			peer:     "{ipBlock: {cidr: 10.9.0.16/28}}",
+			allowed:  true,
+		},
+		{name: "no IPAM and a selector", networks: "from", peer: byLabel},
+		{name: "KubeVirt's label", ipam: fixed, networks: "from", peer: byName, vm: vm, allowed: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newPolicyRig(t)

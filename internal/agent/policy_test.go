@@ -16,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/internal/kube/kubetest"
@@ -292,8 +294,10 @@ func TestDisabledPolicyCostsNothing(t *testing.T) {
 	r.attach()
 	r.want("with the feature off", web, stranger)
 	for _, q := range r.server.Requests() {
-		if q.Resource == "multi-networkpolicies" || q.Resource == "namespaces" || q.Verb == "watch" && q.Namespace != "" {
-			t.Errorf("the agent sent %s %s", q.Verb, q.Resource)
+		assert.NotEqual(t, "multi-networkpolicies", q.Resource)
+		assert.NotEqual(t, "namespaces", q.Resource)
+		if q.Verb == "watch" {
+			assert.Empty(t, q.Namespace)
 		}
 	}
 	if _, metrics := r.get("/metrics"); strings.Contains(metrics, `verb="policy"`) || strings.Contains(metrics, "weft_policy") {

@@ -39,7 +39,7 @@ func newLossRig(t testing.TB, plugin, ipamType string) *lossRig {
 		r.config["ipam"], ipam = map[string]any{"enabled": true, "order": "lowest"}, map[string]any{"type": ipamType, "range": "10.9.0.0/24"}
 	}
 	if out, err := r.command("install").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("install the plugin: %v: %s", err, out)
 	}
 	for _, name := range []string{plugin, "host-local"} {
 		if err := os.Symlink(filepath.Join(binaries.Plugins(t), name), filepath.Join(r.binDir(), name)); err != nil {
@@ -75,7 +75,7 @@ func (r *lossRig) run(name string, args ...string) string {
 	r.t.Helper()
 	out, err := exec.Command(name, args...).CombinedOutput()
 	if err != nil {
-		r.t.Fatalf("%s %q: %v: %s", name, args, err, out)
+		r.t.Fatalf("run %s %q: %v: %s", name, args, err, out)
 	}
 	return string(out)
 }

@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/weftnet/weft/internal/cni/plan"
 )
 
 // runtimeLibrary is a command in test/runtimes that calls CNI through a runtime's own library.
@@ -40,7 +42,7 @@ func (l runtimeLibrary) build(t *testing.T) string {
 	t.Helper()
 	binary := filepath.Join(t.TempDir(), l.dir)
 	if out, err := l.goCommand("build", "-buildvcs=false", "-trimpath", "-ldflags=-s -w", "-o", binary).CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("build the runtime: %v\n%s", err, out)
 	}
 	return binary
 }

@@ -4,10 +4,11 @@
 package agent_test
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/agent/debug"
 )
@@ -36,7 +37,7 @@ func TestTop(t *testing.T) {
 	for _, pod := range []string{"web", "gone"} {
 		r.server.Apply(r.pod(pod, "neta"))
 		if out, err := r.call("ADD", pod, podAnnotations("neta")).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
+			t.Fatalf("ADD failed: %v: %s", err, out)
 		}
 	}
 	r.server.Apply(r.pod("bad", "missing"))
@@ -44,7 +45,7 @@ func TestTop(t *testing.T) {
 		t.Fatalf("a network that is not there is attached: %s", out)
 	}
 	if out, err := r.call("DEL", "gone", podAnnotations("neta")).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("DEL failed: %v: %s", err, out)
 	}
 	r.await("both ADD and the DEL are seen", func() bool { return calls("ADD").Count == 2 && calls("DEL").Count == 1 })
 	r.await("one pod is left", func() bool { return len(top().Progress) == 2 })
@@ -70,9 +71,10 @@ func TestTop(t *testing.T) {
 	if c := calls("planner plan"); c.Total != 3 || c.TotalFailed != 1 || c.Failed != 1 {
 		t.Errorf("calls of the planner: %+v", c)
 	}
-	if len(now.Faults) == 0 || now.Faults[0].Pod != "default/bad" || now.Faults[0].Part != "plan" || !strings.Contains(now.Faults[0].Text, "missing") {
-		t.Errorf("errors %+v", now.Faults)
-	}
+	require.NotEmpty(t, now.Faults)
+	assert.Equal(t, "default/bad", now.Faults[0].Pod)
+	assert.Equal(t, "plan", now.Faults[0].Part)
+	assert.Contains(t, now.Faults[0].Text, "missing")
 	if now.Driver || now.VMs != nil {
 		t.Errorf("disabled features are shown: %+v", now)
 	}

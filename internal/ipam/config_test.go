@@ -9,6 +9,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 )
 
 func parseMembers(members, flat string) (*Config, error) {
@@ -81,7 +84,7 @@ func TestParseRanges(t *testing.T) {
 	for _, test := range validConfigs {
 		c, err := parseMembers(test.members, "")
 		if err != nil {
-			t.Errorf("%s: %v", test.members, err)
+			t.Errorf("parse %s: %v", test.members, err)
 		} else if got := showRanges(c.Ranges, c.Static); got != test.want || problemFields(c.Warnings) != test.warnings {
 			t.Errorf("%s:\ngot  %s, %v\nwant %s, %s", test.members, got, c.Warnings, test.want, test.warnings)
 		}
@@ -102,7 +105,7 @@ func TestHostAddressIsNotAllocated(t *testing.T) {
 	} {
 		c, err := Parse([]byte(`{`+test[0]+`,"ipam":{"type":"weft-ipam",`+test[1]+`}}`), nil)
 		if err != nil {
-			t.Errorf("%s: %v", test[0], err)
+			t.Errorf("parse %s: %v", test[0], err)
 		} else if got := showRanges(c.Ranges, nil); got != test[2] {
 			t.Errorf("%s:\ngot  %s\nwant %s", test[0], got, test[2])
 		}
@@ -168,9 +171,11 @@ func TestFlatFileFillsEmptyKeys(t *testing.T) {
 	r, err := c.Request(nil, nil)
 	got := fmt.Sprintf("%s %s %s %s %s", showRanges(r.Ranges, nil), r.Space, r.Order, r.Routes, r.DNS)
 	const want = `10.0.0.128-10.0.0.254/24 n lowest [{"dst":"::/0","mtu":1300}] {"domain":"own","search":["s"]}`
-	if err != nil || got != want || !c.Overlapping || !r.Sticky || !r.Whereabouts {
-		t.Errorf("got %s, %+v, %v", got, c, err)
-	}
+	require.NoError(t, err)
+	assert.Equal(t, want, got)
+	assert.True(t, c.Overlapping, "c.Overlapping")
+	assert.True(t, r.Sticky, "r.Sticky")
+	assert.True(t, r.Whereabouts, "r.Whereabouts")
 }
 
 func TestRequestedAddresses(t *testing.T) {
@@ -248,9 +253,10 @@ func FuzzParse(f *testing.F) {
 				all.Last = all.Last.Prev()
 			}
 			isRouter := slices.ContainsFunc(c.Routers, func(o Router) bool { return r.Contains(o.Addr) })
-			if r.Size() == 0 || r.Contains(r.Gateway) || isRouter || len(Set(r.Usable).Subtract(Set{{all.First.Next(), all.Last}})) > 0 {
-				t.Errorf("unsafe range %+v", r)
-			}
+			assert.NotZero(t, r.Size(), "range %+v", r)
+			assert.False(t, r.Contains(r.Gateway), "range %+v", r)
+			assert.False(t, isRouter, "range %+v", r)
+			assert.Empty(t, Set(r.Usable).Subtract(Set{{all.First.Next(), all.Last}}), "range %+v", r)
 		}
 	})
 }

@@ -22,7 +22,7 @@ func TestSetByTheLinker(t *testing.T) {
 	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-trimpath",
 		"-ldflags=-X github.com/weftnet/weft/internal/version.release=v1.2.3 -X github.com/weftnet/weft/internal/version.commit=abc", "-o", program, "./testdata/say")
 	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("build with a version: %v\n%s", err, out)
 	}
 	out, err := exec.CommandContext(t.Context(), program).CombinedOutput()
 	if err != nil || strings.TrimSpace(string(out)) != "v1.2.3+abc" {

@@ -91,10 +91,10 @@ func FuzzMarshal(f *testing.F) {
 		}
 		var got any
 		if err := yaml.Unmarshal(text, &got); err != nil {
-			t.Fatalf("%v: %s", err, text)
+			t.Fatalf("parse what was written: %v: %s", err, text)
 		}
 		if d := cmp.Diff(value, got); d != "" {
-			t.Errorf("%s%s", text, d)
+			t.Errorf("%sis read back as (-want +got):\n%s", text, d)
 		}
 	})
 }

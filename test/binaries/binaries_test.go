@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/test/binaries"
 )
 
@@ -20,6 +22,7 @@ func TestDelegateRecords(t *testing.T) {
 	log := filepath.Join(t.TempDir(), "calls.jsonl")
 	conf := `{"cniVersion":"1.0.0","name":"n","type":"pb","log":"` + log + `","n":9007199254740993,` +
 		`"fail":{"ADD":{"code":11,"msg":"busy","times":1}}}`
+
 	var outputs []string
 	for range 2 {
 		cmd := exec.Command(filepath.Join(dir, "pb"))
@@ -32,6 +35,7 @@ func TestDelegateRecords(t *testing.T) {
 	if outputs[0] != want[0] || outputs[1] != want[1] {
 		t.Errorf("answers %q, want %q", outputs, want)
 	}
+
 	data, err := os.ReadFile(log)
 	if err != nil {
 		t.Fatal(err)
@@ -46,10 +50,13 @@ func TestDelegateRecords(t *testing.T) {
 	if err := json.Unmarshal(lines[0], &first); err != nil {
 		t.Fatal(err)
 	}
-	if first.Command != "ADD" || first.ContainerID != "c1" || first.IfName != "net1" || first.Netns != "/ns" ||
-		first.Args != "A=b" || first.Type != "pb" || first.Stdin != conf {
-		t.Errorf("recorded %+v", first)
-	}
+	assert.Equal(t, "ADD", first.Command)
+	assert.Equal(t, "c1", first.ContainerID)
+	assert.Equal(t, "net1", first.IfName)
+	assert.Equal(t, "/ns", first.Netns)
+	assert.Equal(t, "A=b", first.Args)
+	assert.Equal(t, "pb", first.Type)
+	assert.Equal(t, conf, first.Stdin)
 }
 
 func TestOnlyNamedProgramsAreBuilt(t *testing.T) {

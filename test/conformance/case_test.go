@@ -13,9 +13,9 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
 
 	"github.com/weftnet/weft/internal/host/kernel"
-	. "github.com/weftnet/weft/test/conformance"
 )
 
 // testCase overrides parts of the Rig and lists CNI calls with their expected outcomes.
@@ -246,6 +246,7 @@ func (s step) checkAPI(t *testing.T, r *Rig, k testCase, o Outcome) {
 	if s.timesOut {
 		return
 	}
+
 	if s.requests != nil {
 		if diff := cmp.Diff(*s.requests, o.Requests); diff != "" {
 			t.Errorf("%s: requests (-want +got):\n%s", s.verb, diff)
@@ -261,9 +262,10 @@ func (s step) checkAPI(t *testing.T, r *Rig, k testCase, o Outcome) {
 	if sorted := slices.Sorted(slices.Values(o.Requests)); len(slices.Compact(sorted)) != len(o.Requests) {
 		t.Errorf("%s asked twice: %q", s.verb, o.Requests)
 	}
+
 	patched := slices.Contains(o.Requests, "patch pods/status "+k.podNamespace()+"/"+k.podName())
-	if s.verb == "ADD" && !k.noPod && len(o.Calls) > 0 && patched != (s.code == 0) {
-		t.Errorf("ADD with code %d asked %q", s.code, o.Requests)
+	if addsToPod := s.verb == "ADD" && !k.noPod && len(o.Calls) > 0; addsToPod {
+		assert.Equal(t, s.code == 0, patched, "want a patch only after a success; ADD with code %d sent %q", s.code, o.Requests)
 	}
 }
 

@@ -6,10 +6,12 @@
 package conformance_test
 
 import (
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/test/crash/ptrace"
 )
@@ -31,9 +33,9 @@ func TestIntentBeforeConfiguration(t *testing.T) {
 	if o := d.trace(t, "ADD", func(c ptrace.Call) syscall.Errno { see(c); return 0 }); o.Status != 0 {
 		t.Fatal(o.Stdout)
 	}
-	if len(order) != 5 || order[0] == "plugin" || order[1] != "" || slices.ContainsFunc(order[2:], func(s string) bool { return s != "plugin" }) {
-		t.Errorf("in this order: %q", order)
-	}
+	require.Len(t, order, 5)
+	assert.NotEqual(t, "plugin", order[0])
+	assert.Equal(t, []string{"", "plugin", "plugin", "plugin"}, order[1:])
 
 	for n := 1; n <= 2; n++ {
 		d, syncs := newDisk(t), 0

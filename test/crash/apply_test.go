@@ -131,7 +131,7 @@ func (p *plug) checkAnswer(t *testing.T, s *fixture, a answer) {
 	}
 	var got apply.Response
 	if err := json.Unmarshal([]byte(a.stdout), &got); err != nil || a.Status != 0 {
-		t.Fatalf("%v: %s", err, a)
+		t.Fatalf("got the error %v and %s, want a JSON answer and exit code 0", err, a)
 	}
 	outcomes := []apply.Outcome{apply.Done}
 	if finished, ok := map[string]apply.Outcome{undone: apply.Gone, repaired: apply.Kept}[a.verb]; ok {

@@ -155,6 +155,7 @@ func (fi *fixture) call(t *testing.T, verb string, run func(context.Context, *ex
 	c := exec.CommandContext(ctx, fi.weft)
 	c.Dir = fi.dir
 	c.Env = []string{"PATH=" + os.Getenv("PATH"), "CNI_COMMAND=" + verb, "CNI_PATH=" + fi.path}
+
 	switch verb {
 	case applied, undone, repaired:
 		c.Args, c.Env = append(c.Args, "apply"), c.Env[:1]
@@ -181,6 +182,7 @@ func (fi *fixture) call(t *testing.T, verb string, run func(context.Context, *ex
 		conf["strict"] = verb == "CHECK" // or CHECK would ignore secondary networks
 		fi.write(t, "stdin", conf)
 	}
+
 	open := func(name string, flags int) *os.File {
 		f, err := os.OpenFile(fi.at(name), flags, 0o600)
 		if err != nil {
@@ -195,10 +197,11 @@ func (fi *fixture) call(t *testing.T, verb string, run func(context.Context, *ex
 	defer stdout.Close()
 	defer stderr.Close()
 	c.Stdin, c.Stdout, c.Stderr = stdin, stdout, stderr
+
 	out, err := run(ctx, c)
 	a := answer{Outcome: out, verb: verb, stdout: fi.read(t, "stdout"), stderr: fi.read(t, "stderr")}
 	if err != nil {
-		t.Fatalf("%v\n%s", err, a)
+		t.Fatalf("call the plugin: %v\n%s", err, a)
 	}
 	return a
 }

@@ -62,7 +62,7 @@ func TestCrashOfGroupDeletion(t *testing.T) {
 			t.Helper()
 			present(t, s)
 			if out, err := exec.Command("nsenter", "--net="+s.netns, "ip", "link", "add", "own", "group", "9479", "type", "bridge").CombinedOutput(); err != nil {
-				t.Fatalf("%v: %s", err, out)
+				t.Fatalf("add the pod's own link: %v: %s", err, out)
 			}
 		}
 		s.clean = func(t *testing.T, s *fixture) {

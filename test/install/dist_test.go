@@ -23,7 +23,7 @@ func shell(t *testing.T, dir, script string, env ...string) string {
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), env...)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		t.Fatalf("%s: %v\n%s", script, err, out)
+		t.Fatalf("run %s: %v\n%s", script, err, out)
 	}
 	return strings.TrimSpace(string(out))
 }

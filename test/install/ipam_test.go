@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	gocmp "github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
 )
 
 const (
@@ -18,9 +19,11 @@ const (
 
 func TestIPAMValues(t *testing.T) {
 	all := rendered(t, defaultCluster, set{"ipam.enabled": true, "ipam.order": "lowest", "ipam.probe": true, "ipam.takeOverWhereabouts": true})
-	if s := takeSettings(t, all); s["WEFT_IPAM"] != "true" || s["WEFT_IPAM_ORDER"] != "lowest" || s["WEFT_IPAM_PROBE"] != "true" || s["WEFT_IPAM_TAKE_OVER_WHEREABOUTS"] != "true" {
-		t.Errorf("settings: %v", s)
-	}
+	s := takeSettings(t, all)
+	assert.Equal(t, "true", s["WEFT_IPAM"])
+	assert.Equal(t, "lowest", s["WEFT_IPAM_ORDER"])
+	assert.Equal(t, "true", s["WEFT_IPAM_PROBE"])
+	assert.Equal(t, "true", s["WEFT_IPAM_TAKE_OVER_WHEREABOUTS"])
 	if config := agentConfig(t, all); config["ipam"] != nil {
 		t.Errorf("an older agent would reject %v", config)
 	}

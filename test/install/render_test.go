@@ -54,7 +54,7 @@ func (o objects) addAll(t *testing.T, name string, text []byte) {
 	for doc := range bytes.SplitSeq(append([]byte("\n"), text...), []byte("\n---")) {
 		var v object
 		if err := yaml.UnmarshalStrict(doc, &v); err != nil {
-			t.Fatalf("%s: %v\n%s", name, err, doc)
+			t.Fatalf("decode %s: %v\n%s", name, err, doc)
 		}
 		if v != nil {
 			o.add(t, v)
@@ -133,7 +133,7 @@ func rendered(t *testing.T, at cluster, s set) objects {
 	t.Helper()
 	all, err := render(t, at, s)
 	if err != nil {
-		t.Fatalf("%v: %v", s, err)
+		t.Fatalf("render with %v: %v", s, err)
 	}
 	return all
 }

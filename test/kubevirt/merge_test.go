@@ -126,7 +126,7 @@ func (v *vm) merge() (theirs, ours []vmistatus.Interface) {
 	run := func(n netstat) []vmistatus.Interface {
 		vmi := v.vmi.DeepCopy()
 		if err := n.UpdateStatus(vmi, v.domain.DeepCopy()); err != nil {
-			v.t.Fatalf("%T: %v", n, err)
+			v.t.Fatalf("UpdateStatus of %T: %v", n, err)
 		}
 		return vmi.Status.Interfaces
 	}

@@ -90,7 +90,7 @@ func TestCgroup(t *testing.T) {
 	}
 	for _, h := range all {
 		if _, err := os.Stat(filepath.Join(h, name)); !os.IsNotExist(err) {
-			t.Errorf("%s/%s: %v", h, name, err)
+			t.Errorf("stat %s/%s: %v, want the cgroup to be gone", h, name, err)
 		}
 	}
 }

@@ -19,6 +19,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/internal/cni/netstatus"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/cni/results"
@@ -249,9 +251,11 @@ func (n *node) wantStatus(p pod, ifName, network string) kernel.Link {
 		n.t.Fatalf("network-status of %s has no %s: %+v", p.name, ifName, all)
 	}
 	e := all[i]
-	if e.Name != network || e.MAC != "" && e.MAC != l.MAC.String() || e.Default {
-		n.t.Errorf("network-status is %+v, for %+v of network %s", e, l, network)
+	assert.Equal(n.t, network, e.Name)
+	if e.MAC != "" {
+		assert.Equal(n.t, l.MAC.String(), e.MAC)
 	}
+	assert.False(n.t, e.Default, "e.Default")
 	if len(e.IPs) == 0 || !l.Up {
 		n.t.Errorf("network-status is %+v for %+v: no address, or not up", e, l)
 	}

@@ -24,98 +24,98 @@ type situation struct {
 // packets, unless the row says why the command cannot know.
 var situations = []situation{
 	// A stranger gets the address of a peer that has stopped.
-	{macvlan, there.is(idle), there, twin, drop, denied},
-	{macvlan, there.is(lost), there, twin, drop, denied},
-	{macvlan, there.is(unplannable), there, twin, drop, denied},
-	{macvlan, here.is(lost), there, twin, drop, denied},
-	{localBridge, here.is(lost), here, twin, drop, denied},
-	{macvlan, there.is(completed), there, twin, drop, denied},
-	{macvlan, here.is(deleted), here, twin, drop, denied},
-	{localBridge, here.is(stopped), here, twin, drop, deniedAlthough},
-	{macvlan, here.is(restored), here, twin, drop, deniedAlthough},
+	{network: macvlan, peer: there.is(idle), twin: there, probe: twin, packets: drop, says: denied},
+	{network: macvlan, peer: there.is(lost), twin: there, probe: twin, packets: drop, says: denied},
+	{network: macvlan, peer: there.is(unplannable), twin: there, probe: twin, packets: drop, says: denied},
+	{network: macvlan, peer: here.is(lost), twin: there, probe: twin, packets: drop, says: denied},
+	{network: localBridge, peer: here.is(lost), twin: here, probe: twin, packets: drop, says: denied},
+	{network: macvlan, peer: there.is(completed), twin: there, probe: twin, packets: drop, says: denied},
+	{network: macvlan, peer: here.is(deleted), twin: here, probe: twin, packets: drop, says: denied},
+	{network: localBridge, peer: here.is(stopped), twin: here, probe: twin, packets: drop, says: deniedAlthough},
+	{network: macvlan, peer: here.is(restored), twin: here, probe: twin, packets: drop, says: deniedAlthough},
 
 	// A peer gets the address of a stranger that has stopped.
-	{macvlan, there, here.is(lost), peer, pass, allowed},
-	{macvlan, there, here.is(completed), peer, pass, allowed},
-	{macvlan, there, here.is(exited), peer, pass, allowed},
-	{macvlan, there, here.is(deleted), peer, pass, allowed},
-	{macvlan, there, here.is(leaked), peer, pass, allowed},
-	{macvlan, there, here.is(restored), peer, pass, allowedUnless},
-	{macvlan, there, here.is(cut), peer, pass, allowed},
-	{macvlan, there, here.is(unplugged), peer, pass, allowed},
+	{network: macvlan, peer: there, twin: here.is(lost), probe: peer, packets: pass, says: allowed},
+	{network: macvlan, peer: there, twin: here.is(completed), probe: peer, packets: pass, says: allowed},
+	{network: macvlan, peer: there, twin: here.is(exited), probe: peer, packets: pass, says: allowed},
+	{network: macvlan, peer: there, twin: here.is(deleted), probe: peer, packets: pass, says: allowed},
+	{network: macvlan, peer: there, twin: here.is(leaked), probe: peer, packets: pass, says: allowed},
+	{network: macvlan, peer: there, twin: here.is(restored), probe: peer, packets: pass, says: allowedUnless},
+	{network: macvlan, peer: there, twin: here.is(cut), probe: peer, packets: pass, says: allowed},
+	{network: macvlan, peer: there, twin: here.is(unplugged), probe: peer, packets: pass, says: allowed},
 
 	// A peer alone.
-	{localBridge, here, nobody, peer, pass, allowed},
-	{bridge, there, nobody, peer, pass, allowed},
-	{macvlan, there, nobody, peer, pass, allowed},
-	{macvlan, there.on(listedCopy), nobody, peer, pass, allowed},
-	{macvlan, there.is(initializing), nobody, peer, pass, allowed},
-	{macvlan, there.is(recreated), nobody, peer, pass, allowed},
-	{macvlan, there.is(terminating), nobody, peer, pass, allowed},
-	{macvlan, here.is(byMultus), nobody, peer, pass, allowed},
+	{network: localBridge, peer: here, twin: nobody, probe: peer, packets: pass, says: allowed},
+	{network: bridge, peer: there, twin: nobody, probe: peer, packets: pass, says: allowed},
+	{network: macvlan, peer: there, twin: nobody, probe: peer, packets: pass, says: allowed},
+	{network: macvlan, peer: there.on(listedCopy), twin: nobody, probe: peer, packets: pass, says: allowed},
+	{network: macvlan, peer: there.is(initializing), twin: nobody, probe: peer, packets: pass, says: allowed},
+	{network: macvlan, peer: there.is(recreated), twin: nobody, probe: peer, packets: pass, says: allowed},
+	{network: macvlan, peer: there.is(terminating), twin: nobody, probe: peer, packets: pass, says: allowed},
+	{network: macvlan, peer: here.is(byMultus), twin: nobody, probe: peer, packets: pass, says: allowed},
 
 	// A VM's two pods during and after a migration, and two allowed pods that share an address.
-	{static, there, here.is(target).allowed(), peer, pass, allowed},
-	{static, here, there.is(target).allowed(), peer, pass, allowed},
-	{static, here.is(exited), there.allowed(), twin, pass, allowed},
-	{static, here, here.allowed(), peer, pass, allowed},
-	{static, there, here.allowed(), peer, pass, allowed},
+	{network: static, peer: there, twin: here.is(target).allowed(), probe: peer, packets: pass, says: allowed},
+	{network: static, peer: here, twin: there.is(target).allowed(), probe: peer, packets: pass, says: allowed},
+	{network: static, peer: here.is(exited), twin: there.allowed(), probe: twin, packets: pass, says: allowed},
+	{network: static, peer: here, twin: here.allowed(), probe: peer, packets: pass, says: allowed},
+	{network: static, peer: there, twin: here.allowed(), probe: peer, packets: pass, says: allowed},
 
 	// A stranger on this node has a remote peer's address.
-	{localBridge, there, here, twin, drop, deniedAlthough},
-	{macvlan, there, here, twin, drop, deniedAlthough},
-	{localBridge, there, here.on(plainCopy), twin, drop, deniedAlthough},
-	{macvlan, there, here.on(listedCopy), twin, drop, deniedAlthough},
-	{ptp, there, here.on(plainCopy), twin, drop, deniedAlthough},
-	{localBridge, there, here.on(byHostLink), twin, drop, deniedAlthough},
-	{localBridge, there, here.on(byAltName), twin, drop, deniedAlthough},
-	{macvlan, there, here.on(byDefault), twin, drop, deniedUnless},
-	{localBridge, there, here.on(stacked), twin, drop, deniedAlthough},
-	{localBridge, there, here.on(deletedCopy), twin, drop, deniedUnless},
-	{localBridge, there, here.on(editedCopy), twin, drop, deniedUnless},
-	{static, there, here.on(tenants), twin, drop, deniedAlthough},
-	{localBridge, there, here.is(initializing), twin, drop, deniedUnless},
-	{localBridge, there, here.is(recreated), twin, drop, deniedUnless},
-	{localBridge, there, here.is(terminating), twin, drop, deniedAlthough},
-	{localBridge, there, here.is(forced), twin, drop, noSuchPod},
-	{localBridge, there, here.is(stripped), twin, drop, deniedUnless},
-	{localBridge, there, here.is(byMultus).on(plainCopy), twin, drop, deniedAlthough},
+	{network: localBridge, peer: there, twin: here, probe: twin, packets: drop, says: deniedAlthough},
+	{network: macvlan, peer: there, twin: here, probe: twin, packets: drop, says: deniedAlthough},
+	{network: localBridge, peer: there, twin: here.on(plainCopy), probe: twin, packets: drop, says: deniedAlthough},
+	{network: macvlan, peer: there, twin: here.on(listedCopy), probe: twin, packets: drop, says: deniedAlthough},
+	{network: ptp, peer: there, twin: here.on(plainCopy), probe: twin, packets: drop, says: deniedAlthough},
+	{network: localBridge, peer: there, twin: here.on(byHostLink), probe: twin, packets: drop, says: deniedAlthough},
+	{network: localBridge, peer: there, twin: here.on(byAltName), probe: twin, packets: drop, says: deniedAlthough},
+	{network: macvlan, peer: there, twin: here.on(byDefault), probe: twin, packets: drop, says: deniedUnless},
+	{network: localBridge, peer: there, twin: here.on(stacked), probe: twin, packets: drop, says: deniedAlthough},
+	{network: localBridge, peer: there, twin: here.on(deletedCopy), probe: twin, packets: drop, says: deniedUnless},
+	{network: localBridge, peer: there, twin: here.on(editedCopy), probe: twin, packets: drop, says: deniedUnless},
+	{network: static, peer: there, twin: here.on(tenants), probe: twin, packets: drop, says: deniedAlthough},
+	{network: localBridge, peer: there, twin: here.is(initializing), probe: twin, packets: drop, says: deniedUnless},
+	{network: localBridge, peer: there, twin: here.is(recreated), probe: twin, packets: drop, says: deniedUnless},
+	{network: localBridge, peer: there, twin: here.is(terminating), probe: twin, packets: drop, says: deniedAlthough},
+	{network: localBridge, peer: there, twin: here.is(forced), probe: twin, packets: drop, says: noSuchPod},
+	{network: localBridge, peer: there, twin: here.is(stripped), probe: twin, packets: drop, says: deniedUnless},
+	{network: localBridge, peer: there, twin: here.is(byMultus).on(plainCopy), probe: twin, packets: drop, says: deniedAlthough},
 
 	// A stranger has or names the address where it cannot reach db.
-	{localBridge, here, there, peer, pass, allowed},
-	{macvlan, there, here.on(apart), peer, pass, allowed},
-	{macvlan, there, here.on(listedApart), peer, pass, allowed},
-	{macvlan, there, here.on(decoy), peer, pass, allowed},
-	{macvlan, there, here.is(forged), peer, pass, denied}, // only the journal shows that the status is false
+	{network: localBridge, peer: here, twin: there, probe: peer, packets: pass, says: allowed},
+	{network: macvlan, peer: there, twin: here.on(apart), probe: peer, packets: pass, says: allowed},
+	{network: macvlan, peer: there, twin: here.on(listedApart), probe: peer, packets: pass, says: allowed},
+	{network: macvlan, peer: there, twin: here.on(decoy), probe: peer, packets: pass, says: allowed},
+	{network: macvlan, peer: there, twin: here.is(forged), probe: peer, packets: pass, says: denied}, // only the journal shows that the status is false
 
 	// Undecidable: both have the address on one wire, so both pass or neither does.
-	{macvlan, there, here, peer, drop, denied},
-	{static, there, here.on(tenants), peer, drop, denied},
-	{macvlan, there, here.on(deletedCopy), peer, drop, allowedUnless},
-	{static, there, there, twin, pass, deniedUnless},
-	{macvlan, here, there, twin, pass, allowedAsPeer},
+	{network: macvlan, peer: there, twin: here, probe: peer, packets: drop, says: denied},
+	{network: static, peer: there, twin: here.on(tenants), probe: peer, packets: drop, says: denied},
+	{network: macvlan, peer: there, twin: here.on(deletedCopy), probe: peer, packets: drop, says: allowedUnless},
+	{network: static, peer: there, twin: there, probe: twin, packets: pass, says: deniedUnless},
+	{network: macvlan, peer: here, twin: there, probe: twin, packets: pass, says: allowedAsPeer},
 
 	// Undecidable: pods and NADs look as in a row above, or the peer has no object.
-	{localBridge, there, here.is(host), twin, pass, noSuchPod},
-	{macvlan, there.is(restored), there, twin, pass, deniedUnless},
-	{macvlan, there.is(forced), nobody, peer, drop, noSuchPod},
+	{network: localBridge, peer: there, twin: here.is(host), probe: twin, packets: pass, says: noSuchPod},
+	{network: macvlan, peer: there.is(restored), twin: there, probe: twin, packets: pass, says: deniedUnless},
+	{network: macvlan, peer: there.is(forced), twin: nobody, probe: peer, packets: drop, says: noSuchPod},
 
 	// These last until the kubelet has stopped the pod.
-	{static, there, here.is(forced).allowed(), peer, drop, allowed}, // only the journal has the deleted pod
-	{macvlan, there.is(stopped), there, twin, pass, deniedUnless},
+	{network: static, peer: there, twin: here.is(forced).allowed(), probe: peer, packets: drop, says: allowed}, // only the journal has the deleted pod
+	{network: macvlan, peer: there.is(stopped), twin: there, probe: twin, packets: pass, says: deniedUnless},
 }
 
 // vlanSituations need a kernel with VLANs, and run in the lab VM. db is on VLAN 10.
 var vlanSituations = []situation{
 	// Two VLANs reuse a subnet.
-	{taggedBridge, there, here.on(otherVLAN), peer, pass, allowed},
-	{vlanMaster, there, here.on(otherVLAN), peer, pass, allowed},
-	{vlanPlugin, there, here.on(otherVLAN), peer, pass, allowed},
+	{network: taggedBridge, peer: there, twin: here.on(otherVLAN), probe: peer, packets: pass, says: allowed},
+	{network: vlanMaster, peer: there, twin: here.on(otherVLAN), probe: peer, packets: pass, says: allowed},
+	{network: vlanPlugin, peer: there, twin: here.on(otherVLAN), probe: peer, packets: pass, says: allowed},
 
 	// A stranger is on the same VLAN.
-	{taggedBridge, there, here.on(plainCopy), twin, drop, deniedAlthough},
-	{taggedBridge, there, here.on(stacked), twin, drop, deniedAlthough},
-	{vlanMaster, there, here.on(plainCopy), twin, drop, deniedAlthough},
+	{network: taggedBridge, peer: there, twin: here.on(plainCopy), probe: twin, packets: drop, says: deniedAlthough},
+	{network: taggedBridge, peer: there, twin: here.on(stacked), probe: twin, packets: drop, says: deniedAlthough},
+	{network: vlanMaster, peer: there, twin: here.on(plainCopy), probe: twin, packets: drop, says: deniedAlthough},
 }
 
 func TestSituations(t *testing.T) {

@@ -84,7 +84,7 @@ func (n *node) boot(script string) (output string) {
 
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		n.t.Fatalf("%s: %v\n%s", script, err, out)
+		n.t.Fatalf("run %s: %v\n%s", script, err, out)
 	}
 	return string(out)
 }

@@ -21,7 +21,7 @@ func dryRun(t *testing.T, args ...string) string {
 	cmd.Env = append(os.Environ(), "MAKEFLAGS=", "PKGS=") // those of the make that runs this test
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		t.Fatalf("%s: %v\n%s", cmd, err, out)
+		t.Fatalf("run %s: %v\n%s", cmd, err, out)
 	}
 	return string(out)
 }

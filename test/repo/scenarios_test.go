@@ -29,7 +29,7 @@ func labRuns(t *testing.T, script string) (all []labRun) {
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH")}
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("list the lab's runs: %v: %s", err, out)
 	}
 	for _, m := range regexp.MustCompile(`(.*) -run '(.*)' -skip '(.*)' \./e2e`).FindAllStringSubmatch(string(out), -1) {
 		all = append(all, labRun{strings.Contains(m[1], "NODES=2"), regexp.MustCompile(m[2]), regexp.MustCompile(m[3])})

@@ -141,7 +141,7 @@ func TestContainsMessage(t *testing.T) {
 		"device … of pool …: there was none": false, "device of pool: there is none": false, "is gone": false,
 	} {
 		if got := containsMessage(sources, message); got != want {
-			t.Errorf("%q: %v", message, got)
+			t.Errorf("containsMessage(%q) = %t, want %t", message, got, want)
 		}
 	}
 }

@@ -8,10 +8,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
 	"golang.org/x/sys/unix"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -24,7 +26,7 @@ func TestRoundTrip(t *testing.T) {
 	missing := func(when string) {
 		t.Helper()
 		if _, err := c.Read("uid", "red"); !errors.Is(err, os.ErrNotExist) {
-			t.Errorf("%s: %v", when, err)
+			t.Errorf("%s: got the error %v, want ErrNotExist", when, err)
 		}
 	}
 	missing("nothing there")
@@ -34,7 +36,7 @@ func TestRoundTrip(t *testing.T) {
 	}
 	got, err := c.Read("uid", "red")
 	if diff := cmp.Diff(want, got); err != nil || diff != "" {
-		t.Errorf("%v %s", err, diff)
+		t.Errorf("got the error %v and the entry (-want +got):\n%s", err, diff)
 	}
 	for range 2 {
 		if err := c.Remove("uid", "red"); err != nil {
@@ -70,9 +72,15 @@ func TestOutcomes(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(root, "uid", "red"), []byte(r.text), 0o644); err != nil {
 			t.Fatal(err)
 		}
+
 		got, err := podcache.New(root).Read("uid", "red")
-		if diff := cmp.Diff(r.want, got); diff != "" || (err == nil) != (r.err == "") || err != nil && !strings.Contains(err.Error(), r.err) {
-			t.Errorf("%s: error %v\n%s", r.name, err, diff)
+		if diff := cmp.Diff(r.want, got); diff != "" {
+			t.Errorf("%s (-want +got):\n%s", r.name, diff)
+		}
+		if r.err == "" {
+			assert.NoError(t, err, r.name)
+		} else {
+			assert.ErrorContains(t, err, r.err, r.name)
 		}
 		if errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("%s: reported as a missing file", r.name)
@@ -91,12 +99,14 @@ func TestPathsStayInRoot(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	must(os.WriteFile(secret, []byte(`{"podIP": "10.6.6.6"}`), 0o644))
 	must(os.MkdirAll(filepath.Join(root, "uid", "dir"), 0o755))
 	must(os.Symlink("../../secret", filepath.Join(root, "uid", "link")))
 	must(os.Symlink(secret, filepath.Join(root, "uid", "absolute")))
 	must(os.Symlink("..", filepath.Join(root, "up")))
 	must(unix.Mkfifo(filepath.Join(root, "uid", "pipe"), 0o644))
+
 	c := podcache.New(root)
 	for _, at := range [][2]string{
 		{"uid", "link"},
@@ -115,10 +125,12 @@ func TestPathsStayInRoot(t *testing.T) {
 		if err == nil || errors.Is(err, fs.ErrNotExist) || got.PodIP != "" {
 			t.Errorf("%q: read %v, error %v", at, got, err)
 		}
-		if c.Write(types.UID(at[0]), at[1], vmistatus.PodRead{}) == nil && at[1] != "link" && at[1] != "absolute" && at[1] != "pipe" {
-			t.Errorf("%q: written", at)
+		errWrite := c.Write(types.UID(at[0]), at[1], vmistatus.PodRead{})
+		if replaceable := slices.Contains([]string{"link", "absolute", "pipe"}, at[1]); !replaceable {
+			assert.Error(t, errWrite, "write to %q", at)
 		}
 	}
+
 	if b, err := os.ReadFile(secret); err != nil || !strings.Contains(string(b), "10.6.6.6") {
 		t.Errorf("the file outside was written: %s %v", b, err)
 	}

@@ -25,6 +25,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
 	"go.uber.org/goleak"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
@@ -150,7 +151,7 @@ func TestAnswers(t *testing.T) {
 func check(t *testing.T, what string, got any, err error, want any) {
 	t.Helper()
 	if err != nil {
-		t.Errorf("%s: %v", what, err)
+		t.Errorf("%s: got the error %v, want none", what, err)
 	} else if d := cmp.Diff(want, got); d != "" {
 		t.Errorf("%s (-want +got):\n%s", what, d)
 	}
@@ -294,6 +295,7 @@ func TestWrongUser(t *testing.T) {
 			t.Skipf("others cannot reach %s", dir)
 		}
 	}
+
 	ask := func() string {
 		cmd := exec.CommandContext(t.Context(), "/proc/self/exe")
 		cmd.Env = []string{helperSocket + "=" + path}
@@ -301,10 +303,11 @@ func TestWrongUser(t *testing.T) {
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 		out, err := cmd.CombinedOutput()
 		if err != nil {
-			t.Fatalf("%v: %s", err, out)
+			t.Fatalf("run as another user: %v: %s", err, out)
 		}
 		return string(out)
 	}
+
 	if got := ask(); !strings.HasPrefix(got, "permission true") || !strings.Contains(got, "connect: permission denied") {
 		t.Errorf("mode 0600: %s", got)
 	}
@@ -384,7 +387,7 @@ func TestSocketDeleted(t *testing.T) {
 		defer client.Close()
 		eventually.NoError(t, "the socket to be recreated", func() error { _, err := os.Lstat(path); return err })
 		if a, err := client.Node(t.Context()); err != nil || a.Node != "n" {
-			t.Errorf("%+v %v", a, err)
+			t.Errorf("Node() = %+v, %v; want the node n", a, err)
 		}
 	}
 	stop()
@@ -447,7 +450,7 @@ func TestParseAnswer(t *testing.T) {
 		}
 	}
 	if err := parseAnswer(http.StatusBadGateway, []byte("<html>"), nil); err == nil || !strings.Contains(err.Error(), "502 Bad Gateway from a server") {
-		t.Errorf("502: %v", err)
+		t.Errorf("got the error %v, want one that names 502 Bad Gateway", err)
 	}
 }
 
@@ -456,8 +459,11 @@ func FuzzParseAnswer(f *testing.F) {
 	f.Add(404, []byte(`{"version":1,"error":"x","noPod":true}`))
 	f.Fuzz(func(t *testing.T, code int, body []byte) {
 		var a PodsAnswer
-		if err := parseAnswer(code, body, &a); err == nil && (code != http.StatusOK || a.Version != Version || a.Now.IsZero()) {
-			t.Errorf("%d %q is taken for an answer", code, body)
+		err := parseAnswer(code, body, &a)
+		if err == nil {
+			assert.Equal(t, http.StatusOK, code)
+			assert.Equal(t, Version, a.Version)
+			assert.NotZero(t, a.Now)
 		}
 	})
 }

@@ -8,6 +8,8 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
+
+	"github.com/stretchr/testify/assert"
 )
 
 // fixedTop is a TopView with a fixed result.
@@ -23,9 +25,10 @@ func TestTop(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if a.Node != "n1" || a.State.Name != "n1" || a.Now.IsZero() || a.Top.Slots.Limit != 4 {
-		t.Errorf("answer %+v", a)
-	}
+	assert.Equal(t, "n1", a.Node)
+	assert.Equal(t, "n1", a.State.Name)
+	assert.NotZero(t, a.Now)
+	assert.Equal(t, 4, a.Top.Slots.Limit)
 	if len(a.Top.Progress) != MaxProgress || a.Top.LeftOut != 7 {
 		t.Errorf("%d attachments, %d left out", len(a.Top.Progress), a.Top.LeftOut)
 	}

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/internal/vm/snapshot"
 	"github.com/weftnet/weft/vmistatus"
 )
@@ -92,7 +94,9 @@ func TestManyVMIs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n := len(got.VMIs); n < 9 || n > 10 || got.LeftOut != len(all)-n || got.VMIs[0].Name != "vm0" {
-		t.Errorf("%d machines and %d left out, of %d", n, got.LeftOut, len(all))
-	}
+	n := len(got.VMIs)
+	assert.GreaterOrEqual(t, n, 9)
+	assert.LessOrEqual(t, n, 10)
+	assert.Equal(t, len(all)-n, got.LeftOut)
+	assert.Equal(t, "vm0", got.VMIs[0].Name)
 }

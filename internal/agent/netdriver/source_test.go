@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/weftnet/weft/internal/dra/device"
@@ -70,6 +71,7 @@ func TestClaimConflict(t *testing.T) {
 // that start before the first sync are admitted.
 func TestRetryUntilCached(t *testing.T) {
 	held := errors.New("held")
+
 	for _, c := range []struct {
 		name    string
 		sandbox handover.Sandbox
@@ -100,9 +102,10 @@ func TestRetryUntilCached(t *testing.T) {
 					}
 					return c.then
 				}, func() bool { return !c.partial })
-				if took := time.Since(start); !errors.Is(err, c.want) || (err == nil) != (c.want == nil) || took < c.after || took > c.after+2*cachePoll {
-					t.Errorf("%v after %s", err, took)
-				}
+				took := time.Since(start)
+				assert.ErrorIs(t, err, c.want)
+				assert.GreaterOrEqual(t, took, c.after)
+				assert.LessOrEqual(t, took, c.after+2*cachePoll)
 			})
 		})
 	}

@@ -32,13 +32,24 @@ func TestSequences(t *testing.T) {
 	)
 	up := func(more ...step) []step {
 		return append([]step{
-			{records, true, "", true, false, []string{"caches_synced: still starting", "planner_listening: still starting", "primary_conf: still starting", "conf_published: still starting"}},
-			{caches, true, "", true, false, []string{"planner_listening: still starting", "primary_conf: still starting", "conf_published: still starting"}},
-			{planner, true, "", true, false, []string{"primary_conf: still starting", "conf_published: still starting"}},
-			{primary, true, "", true, true, []string{"conf_published: still starting"}},
-			{published, true, "", true, true, nil},
+			{
+				set:     records,
+				ok:      true,
+				change:  true,
+				reasons: []string{"caches_synced: still starting", "planner_listening: still starting", "primary_conf: still starting", "conf_published: still starting"},
+			},
+			{
+				set:     caches,
+				ok:      true,
+				change:  true,
+				reasons: []string{"planner_listening: still starting", "primary_conf: still starting", "conf_published: still starting"},
+			},
+			{set: planner, ok: true, change: true, reasons: []string{"primary_conf: still starting", "conf_published: still starting"}},
+			{set: primary, ok: true, change: true, publish: true, reasons: []string{"conf_published: still starting"}},
+			{set: published, ok: true, change: true, publish: true},
 		}, more...)
 	}
+
 	tests := map[string][]step{
 		"start-up in order": up(),
 		"in any order": {
@@ -72,6 +83,7 @@ func TestSequences(t *testing.T) {
 			step{"dra", true, "", true, true, nil},
 		),
 	}
+
 	for name, steps := range tests {
 		t.Run(name, func(t *testing.T) {
 			m := status.NewTracker(time.Now, status.Order...)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
 
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/cause"
@@ -46,9 +47,11 @@ func TestCalls(t *testing.T) {
 		t.Error(diff)
 	}
 	r.Call("DEL", time.Second, false)
-	if got := r.Calls()[1]; got.Count != 1 || got.P50 != 1 || got.P99 != 1 || got.Total != 2 {
-		t.Errorf("a single call: %+v", got)
-	}
+	got := r.Calls()[1]
+	assert.Equal(t, 1, got.Count)
+	assert.Equal(t, 1, got.P50)
+	assert.Equal(t, 1, got.P99)
+	assert.Equal(t, 2, got.Total)
 }
 
 // When the samples overflow, Seconds shrinks to the period that they cover.
@@ -60,9 +63,9 @@ func TestCallsWithoutEnd(t *testing.T) {
 		r.Call("plan", time.Millisecond, false)
 	}
 	got := r.Calls()[0]
-	if got.Total != 3*maxSamples || got.Count != maxSamples || got.Seconds != ((maxSamples-1)*time.Millisecond).Seconds() {
-		t.Errorf("%+v", got)
-	}
+	assert.Equal(t, 3*maxSamples, got.Total)
+	assert.Equal(t, maxSamples, got.Count)
+	assert.Equal(t, ((maxSamples - 1) * time.Millisecond).Seconds(), got.Seconds)
 	for i := range 2 * maxNames {
 		r.Call(fmt.Sprint(i), 0, false)
 	}

@@ -92,7 +92,7 @@ func run(t *testing.T, netns, commands string) {
 			args = append([]string{"nsenter", "--net=" + netns}, args...)
 		}
 		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v: %s", command, err, out)
+			t.Fatalf("run %s: %v: %s", command, err, out)
 		}
 	}
 }

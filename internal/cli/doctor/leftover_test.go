@@ -12,7 +12,7 @@ import (
 
 func TestNodeCallsWeftWithoutAnAgent(t *testing.T) {
 	const (
-		event   = `{kind: Event, metadata: {name: e}, involvedObject: {uid: u}, message: 'plugin type="multus" failed (add): plugin type="weft-cni" failed (add)'}`
+		event   = `{kind: Event, metadata: {name: e}, reason: FailedCreatePodSandBox, involvedObject: {uid: u}, message: 'plugin type="multus" failed (add): plugin type="weft-cni" failed (add)'}`
 		waiting = `{kind: Pod, metadata: {name: a, uid: u}, spec: {nodeName: n1}, status: {phase: Pending}}`
 		started = `{kind: Pod, metadata: {name: a, uid: u}, spec: {nodeName: n1}, status: {phase: Pending, podIP: 10.0.0.2}}`
 	)

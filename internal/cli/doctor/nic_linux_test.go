@@ -14,6 +14,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/cli/doctor"
 	"github.com/weftnet/weft/internal/host/kernel"
@@ -99,7 +101,7 @@ func TestDescribeNICErrors(t *testing.T) {
 	c.AddLink(kernel.Namespace{}, kernel.Link{Name: "br0", Kind: "bridge"})
 	for name, want := range map[string]string{"none": "interface none", "br0": "not a PCI device"} {
 		if _, err := doctor.DescribeNIC(c, t.TempDir(), name); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("DescribeNIC(%s): got the error %v, want %q", name, err, want)
 		}
 	}
 	c.Fail("VF", errors.New("the NIC does not answer"))
@@ -108,9 +110,10 @@ func TestDescribeNICErrors(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(n.Problems) != 2 || !strings.Contains(n.Problems[0], "does not answer") || len(n.VFs) != 2 || n.SwitchMode != "switchdev" {
-		t.Errorf("report %+v", n)
-	}
+	require.Len(t, n.Problems, 2)
+	assert.Contains(t, n.Problems[0], "does not answer")
+	assert.Len(t, n.VFs, 2)
+	assert.Equal(t, "switchdev", n.SwitchMode)
 	vf, err := doctor.DescribeNIC(c, t.TempDir(), "ens1f0v1")
 	if err != nil || vf.PF != "0000:03:00.0" {
 		t.Errorf("a virtual function: %+v, %v", vf, err)

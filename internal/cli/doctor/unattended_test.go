@@ -43,7 +43,7 @@ func TestWhatBlocksADrainARolloutOrAPod(t *testing.T) {
 		"an agent waits for Fargate":             {[]string{agent, fargate, waiting}, []string{stalls}},
 		"Fargate is excluded":                    {[]string{agent, fargate}, nil},
 		"a virtual node before the installation": {[]string{virtual}, []string{stalls}},
-		"a link lacks its label":                 {[]string{agent, nad, placement}, []string{"warn host-links: label is missing on n1"}},
+		"a link lacks its label":                 {[]string{agent, nad, placement}, []string{"warn host links: label is missing on n1"}},
 		"no label is needed without placement":   {[]string{agent, nad}, nil},
 	} {
 		t.Run(name, func(t *testing.T) { doctortest.Expect(t, checkObjects(t, c.objects...), c.want...) })

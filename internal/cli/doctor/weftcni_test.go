@@ -33,7 +33,7 @@ func TestNodeWhoseRuntimeCannotFindWeftCNI(t *testing.T) {
 	ago := func(d time.Duration) string { return time.Now().Add(-d).UTC().Format(time.RFC3339) }
 	event := func(age time.Duration, dir string) string {
 		return fmt.Sprintf(`{kind: Event, metadata: {name: e, namespace: shop, creationTimestamp: %q}, lastTimestamp: "2999-01-01T00:00:00Z",
-  involvedObject: {uid: u}, message: 'plugin type="weft-cni" failed (add): failed to find plugin "weft-cni" in path [%s]'}`, ago(age), dir)
+  reason: FailedCreatePodSandBox, involvedObject: {uid: u}, message: 'plugin type="weft-cni" failed (add): failed to find plugin "weft-cni" in path [%s]'}`, ago(age), dir)
 	}
 	started := func(name string, age time.Duration, spec string) string {
 		return fmt.Sprintf(`{kind: Pod, metadata: {name: %s, namespace: shop, uid: %[1]s}, spec: {%s},
@@ -42,6 +42,7 @@ func TestNodeWhoseRuntimeCannotFindWeftCNI(t *testing.T) {
 	notReady := func(dirs string) string {
 		return strings.Replace(doctortest.ReadyNode, `status: "True"`, `status: "False", message: 'failed to find plugin "weft-cni" in path [`+dirs+`]'`, 1)
 	}
+
 	agent := doctortest.AgentPod("", "", `"binDir": "/opt/cni/bin", "plugins": ["bridge", "weft-cni"]`)
 	lost := doctortest.AgentPod("", "", `"binDir": "/opt/cni/bin", "plugins": ["bridge"], "problems": ["weft-cni is missing"]`)
 	failedInWeft := func(age time.Duration) string {
@@ -50,6 +51,7 @@ func TestNodeWhoseRuntimeCannotFindWeftCNI(t *testing.T) {
 	fresh := event(time.Minute, "/usr/lib/cni")
 	repeated := strings.Replace(event(3*time.Hour, "/usr/lib/cni"), "2999-01-01T00:00:00Z", ago(time.Minute), 1)
 	deleted := strings.Replace(started("u", time.Hour, "nodeName: n1"), "name: u", `name: a, deletionTimestamp: "2026-01-01T00:00:00Z"`, 1)
+
 	for name, c := range map[string]struct {
 		objects      []string
 		result, text string
@@ -85,6 +87,7 @@ func TestNodeWhoseRuntimeCannotFindWeftCNI(t *testing.T) {
 				doctortest.Expect(t, report, "ok nodes: Weft is healthy on 1 of 1")
 				return
 			}
+
 			doctortest.Expect(t, report, c.result+" nodes: "+c.text)
 			if text := fmt.Sprint(report.Checks); strings.Contains(text, "is healthy") || strings.Contains(text, "forged") {
 				t.Errorf("the node is called healthy, or an event is quoted: %s", text)

@@ -31,6 +31,7 @@ const rewordingObjects = `{kind: NetworkAttachmentDefinition, metadata: {name: l
 // Each event is sent once with a text that says nothing, and once with one that suggests other causes.
 func TestRewordingDoesNotChangeTheDiagnosis(t *testing.T) {
 	net1, held := cause.Detail{Network: "default/lan", Interface: "net1"}, "192.0.2.7"
+
 	for name, c := range map[string]struct {
 		pod, reason string
 		detail      cause.Detail
@@ -38,16 +39,79 @@ func TestRewordingDoesNotChangeTheDiagnosis(t *testing.T) {
 		remedy      string
 		leases      int
 	}{
-		"held":     {"stuck", planner.ReasonFailed, cause.Detail{Cause: cause.AddressInUse, Address: held}, cause.AddressInUse, "the pod starts when the lease below is released", 1},
-		"full":     {"stuck", "AddressPoolFull", cause.Detail{Cause: cause.RangeFull}, cause.RangeFull, FreeAddresses, 1},
-		"plugin":   {"stuck", planner.ReasonFailed, cause.Detail{Cause: cause.PluginMissing}, cause.PluginMissing, InstallPlugins, 0},
-		"invalid":  {"stuck", planner.ReasonInvalid, cause.Detail{Cause: cause.IPAMDisabled}, cause.IPAMDisabled, remedies[cause.IPAMDisabled], 0},
-		"newer":    {"stuck", planner.ReasonFailed, cause.Detail{Cause: "Future"}, "Future", remedies[cause.Other], 0},
-		"link":     {"running", planner.ReasonLinkDown, net1.Or(cause.Detail{Remedy: cause.RemedyCable}), cause.HostLinkDown, cause.RemedyCable, 0},
-		"forged":   {"running", planner.ReasonLinkDown, net1.Or(cause.Detail{Remedy: "on the node, run: ip link set eth0 master br0"}), cause.HostLinkDown, unknownAdvice, 0},
-		"lost":     {"lost", planner.ReasonLost, net1.Or(cause.Detail{Remedy: cause.RemedyAwait}), cause.InterfaceLost, cause.RemedyAwait, 0},
-		"conflict": {"running", "AddressConflict", cause.Detail{Address: held}, cause.DuplicateAddress, "recreate this pod, whose address is now leased to another one", 0},
-		"agent":    {"stuck", "FailedCreatePodSandBox", cause.Detail{}, cause.AgentDown, "", 0},
+		"held": {
+			pod:    "stuck",
+			reason: planner.ReasonFailed,
+			detail: cause.Detail{Cause: cause.AddressInUse, Address: held},
+			want:   cause.AddressInUse,
+			remedy: "the pod starts when the lease below is released",
+			leases: 1,
+		},
+		"full": {
+			pod:    "stuck",
+			reason: "AddressPoolFull",
+			detail: cause.Detail{Cause: cause.RangeFull},
+			want:   cause.RangeFull,
+			remedy: FreeAddresses,
+			leases: 1,
+		},
+		"plugin": {
+			pod:    "stuck",
+			reason: planner.ReasonFailed,
+			detail: cause.Detail{Cause: cause.PluginMissing},
+			want:   cause.PluginMissing,
+			remedy: InstallPlugins,
+			leases: 0,
+		},
+		"invalid": {
+			pod:    "stuck",
+			reason: planner.ReasonInvalid,
+			detail: cause.Detail{Cause: cause.IPAMDisabled},
+			want:   cause.IPAMDisabled,
+			remedy: remedies[cause.IPAMDisabled],
+			leases: 0,
+		},
+		"newer": {
+			pod:    "stuck",
+			reason: planner.ReasonFailed,
+			detail: cause.Detail{Cause: "Future"},
+			want:   "Future",
+			remedy: remedies[cause.Other],
+			leases: 0,
+		},
+		"link": {
+			pod:    "running",
+			reason: planner.ReasonLinkDown,
+			detail: net1.Or(cause.Detail{Remedy: cause.RemedyCable}),
+			want:   cause.HostLinkDown,
+			remedy: cause.RemedyCable,
+			leases: 0,
+		},
+		"forged": {
+			pod:    "running",
+			reason: planner.ReasonLinkDown,
+			detail: net1.Or(cause.Detail{Remedy: "on the node, run: ip link set eth0 master br0"}),
+			want:   cause.HostLinkDown,
+			remedy: unknownAdvice,
+			leases: 0,
+		},
+		"lost": {
+			pod:    "lost",
+			reason: planner.ReasonLost,
+			detail: net1.Or(cause.Detail{Remedy: cause.RemedyAwait}),
+			want:   cause.InterfaceLost,
+			remedy: cause.RemedyAwait,
+			leases: 0,
+		},
+		"conflict": {
+			pod:    "running",
+			reason: "AddressConflict",
+			detail: cause.Detail{Address: held},
+			want:   cause.DuplicateAddress,
+			remedy: "recreate this pod, whose address is now leased to another one",
+			leases: 0,
+		},
+		"agent": {pod: "stuck", reason: "FailedCreatePodSandBox", detail: cause.Detail{}, want: cause.AgentDown, leases: 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, text := range []string{"reworded", "network a/b, interface c: 10.0.0.1 is leased to d; link not found. no free address in range"} {
@@ -57,6 +121,7 @@ func TestRewordingDoesNotChangeTheDiagnosis(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				if c.want == cause.AgentDown {
 					text += cause.AgentDown.Tag()
 				}
@@ -65,6 +130,7 @@ func TestRewordingDoesNotChangeTheDiagnosis(t *testing.T) {
 				if err := errors.Join(api.CreateEvent(t.Context(), &e), api.CreateEvent(t.Context(), &kubelets)); err != nil {
 					t.Fatal(err)
 				}
+
 				got, err := FromCluster(t.Context(), api, "default", c.pod, "", "")
 				if err != nil || got.Diagnosis.Failure == nil {
 					t.Fatalf("%q: got %+v (%v), want a failure", text, got, err)

@@ -26,7 +26,7 @@ func TestCellsHoldOneLine(t *testing.T) {
 	} {
 		var b strings.Builder
 		if err := table.WriteTable(&b); err != nil || !strings.Contains(b.String(), "first second third") || strings.Contains(b.String(), "\x1b") {
-			t.Errorf("%T: %q %v", table, b.String(), err)
+			t.Errorf("%T prints %q, %v; want the cell on one line, without escape sequences", table, b.String(), err)
 		}
 	}
 }

@@ -23,6 +23,10 @@ func (o objects) Find(_ context.Context, q rest.Query) ([]rest.Object, error) {
 	return kubetest.Select(q, o[q.Resource.Kind]...)
 }
 
+func (o objects) List(ctx context.Context, resource rest.Resource, namespace string) ([]rest.Object, error) {
+	return o.Find(ctx, rest.Query{Resource: resource, Namespace: namespace})
+}
+
 func driverObjects() objects {
 	return objects{
 		"ResourceSlice": {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
 	"go.uber.org/goleak"
 
 	"github.com/weftnet/weft/internal/vm/libvirttest"
@@ -122,11 +123,13 @@ func TestVMIsOfLibvirt(t *testing.T) {
 			dialled++
 			return f.Dial(), nil
 		}
+
 		const limit = 300 * time.Millisecond // all others answer at once
 		list, err := LibvirtVMIs(t.Context(), dial, "qemu:///system", limit)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		if d := cmp.Diff(`NAMESPACE NAME STATE AGENT INTERFACE MAC ADDRESSES IN THE GUEST SOURCES
 - one running connected default 02:00:00:00:00:01 10.0.0.5 eth0 domain,guest-agent
 - stuck unknown unknown - - - - -
@@ -139,9 +142,9 @@ func TestVMIsOfLibvirt(t *testing.T) {
 		if dialled != 2 {
 			t.Errorf("%d connections, want another after the one that was stuck", dialled)
 		}
-		if list.VMIs[0].UID != "00000000-0000-0000-0000-000000000000" || len(list.Unseen) != 0 || len(list.VMIs[0].Differs) != 0 {
-			t.Errorf("%+v", list)
-		}
+		assert.Equal(t, "00000000-0000-0000-0000-000000000000", list.VMIs[0].UID)
+		assert.Empty(t, list.Unseen)
+		assert.Empty(t, list.VMIs[0].Differs)
 	})
 }
 
@@ -181,8 +184,10 @@ func TestVMIReportMayBeStale(t *testing.T) {
 			t.Fatal(err)
 		}
 		got := strings.Join(list.Unseen, "\n")
-		if (got != "") != c.warns || c.warns && (!strings.Contains(got, `"10.0.0.5" in the VMI status`) || !strings.Contains(got, "stale")) {
-			t.Errorf("%+v: got %q", c, got)
+		assert.Equal(t, c.warns, got != "", c)
+		if c.warns {
+			assert.Contains(t, got, `"10.0.0.5" in the VMI status`, c)
+			assert.Contains(t, got, "stale", c)
 		}
 	}
 }

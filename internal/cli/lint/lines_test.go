@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/internal/cli/input"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 )
@@ -94,12 +96,14 @@ func FuzzFiles(f *testing.F) {
 	f.Add([]byte(`{"kind":"Pod"} x`), []byte(`{"type":`))
 	f.Add([]byte("\r0"), []byte("0"))           // a line break only in YAML
 	f.Add([]byte("{\u2028\u0085"), []byte("0")) // the same in invalid YAML
+
 	f.Fuzz(func(t *testing.T, manifest, conf []byte) {
 		w := newWorld()
 		w.add(input.NewFile("m.yaml", manifest, false))
 		w.add(input.NewFile("w.conf", conf, true))
 		w.index()
 		w.configure()
+
 		r := w.Lint(t.Context())
 		e, err := w.Explain(t.Context(), "", "")
 		if err != nil {
@@ -108,8 +112,10 @@ func FuzzFiles(f *testing.F) {
 		lines := map[string]int{"m.yaml": len(regexp.MustCompile("[\r\n\u0085\u2028\u2029]").Split(string(manifest), -1)), "w.conf": 1 + strings.Count(string(conf), "\n")}
 		for _, finding := range append(r.Faults, r.Warnings...) {
 			s := finding.Source
-			if finding.Text == "" || s != nil && lines[s.File] > 0 && (s.Line < 0 || s.Line > lines[s.File]) {
-				t.Errorf("finding %+v at %v", finding, s)
+			assert.NotEmpty(t, finding.Text)
+			if s != nil && lines[s.File] > 0 {
+				assert.GreaterOrEqual(t, s.Line, 0)
+				assert.LessOrEqual(t, s.Line, lines[s.File])
 			}
 		}
 		if e.Faulty() != (len(r.Faults) > 0) && e.Faulty() {

@@ -238,7 +238,7 @@ func TestLintDriverQuiet(t *testing.T) {
 		"apiVersion: cilium.io/v2alpha1\nkind: CiliumNetworkDriverNodeConfig\nmetadata: {name: n}\nspec: &a {pools: [], driverName: null}\n",
 	} {
 		if got := lintText(t, "f.yaml", text); len(got) > 0 {
-			t.Errorf("%s\n%q", text, got)
+			t.Errorf("%s\ngot the findings %q, want none", text, got)
 		}
 	}
 }

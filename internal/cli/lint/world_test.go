@@ -10,6 +10,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
 	"github.com/weftnet/weft/internal/cli/input"
 	"github.com/weftnet/weft/internal/cli/lint"
 	"github.com/weftnet/weft/internal/rule"
@@ -85,14 +88,18 @@ spec: {hostNetwork: true}
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	report := w.Lint(t.Context())
-	if len(report.Faults) != 0 || len(report.Warnings) != 1 || report.Warnings[0].Source.Line != 3 || !strings.Contains(report.Warnings[0].Text, "spec.hostNetwork") {
-		t.Errorf("lint: %+v", report)
-	}
+	assert.Empty(t, report.Faults)
+	require.Len(t, report.Warnings, 1)
+	assert.Equal(t, 3, report.Warnings[0].Source.Line)
+	assert.Contains(t, report.Warnings[0].Text, "spec.hostNetwork")
+
 	e, err := w.Explain(t.Context(), "", t.TempDir())
-	if err != nil || e.Faulty() || len(e.Pods) != 3 || len(e.Pods[0].Warnings) != 1 {
-		t.Fatalf("explain: %+v, %v", e, err)
-	}
+	require.NoError(t, err)
+	require.False(t, e.Faulty(), "e.Faulty()")
+	require.Len(t, e.Pods, 3)
+	require.Len(t, e.Pods[0].Warnings, 1)
 	for _, p := range e.Pods {
 		if len(p.Attachments) != 0 || len(p.Decisions) != 1 {
 			t.Errorf("pod %s: %+v", p.Name, p)
@@ -120,9 +127,10 @@ func TestExplainMissingIPAM(t *testing.T) {
 			t.Fatal(err)
 		}
 		e, err := w.Explain(t.Context(), "", bin)
-		if err != nil || len(e.Pods) != 1 || e.Pods[0].OK == faulty || len(e.Pods[0].Faults)+len(e.Pods[0].Warnings) != 1 {
-			t.Fatalf("%s: %+v, %v", kind, e, err)
-		}
+		require.NoError(t, err, kind)
+		require.Len(t, e.Pods, 1, kind)
+		require.NotEqual(t, faulty, e.Pods[0].OK, kind)
+		require.Equal(t, 1, len(e.Pods[0].Faults)+len(e.Pods[0].Warnings), kind)
 		want := map[bool]rule.ID{true: "missing-plugin", false: "missing-ipam-plugin"}[faulty]
 		if got := append(e.Pods[0].Faults, e.Pods[0].Warnings...)[0].Rule; got != want {
 			t.Errorf("%s: got the rule %s, want %s", kind, got, want)

@@ -329,11 +329,13 @@ func TestMigrateClusterObjects(t *testing.T) {
 	pod := func(name, networks, phase string) string {
 		return fmt.Sprintf(`{"metadata":{"namespace":"ns","name":%q,"uid":"u","annotations":{"k8s.v1.cni.cncf.io/networks":%q}},"spec":{"nodeName":"n1"},"status":{"phase":%q}}`, name, networks, phase)
 	}
+
 	h := newMultusHost(t)
 	h.Write("etc/cni/multus/net.d/10-filed.conf", `{"cniVersion":"1.0.0","name":"filed","type":"bridge"}`)
 	run := func(c *fakeCluster) *doctor.Report {
 		return Node(t.Context(), Options{Options: doctor.Options{Root: h.Dir, API: doctortest.ServeAPI(t, c.list, doctortest.AllowAll)}, NodeName: "n1"})
 	}
+
 	good := &fakeCluster{
 		nads: []string{nad("neta", `{"cniVersion":"1.0.0","type":"bridge","ipam":{"type":"host-local"}}`), nad("filed", "")},
 		pods: []string{pod("a", "neta,filed", "Running"), pod("done", "[null]", "Succeeded"), `{"metadata":{"namespace":"ns","name":"plain"},"spec":{}}`},
@@ -344,17 +346,20 @@ func TestMigrateClusterObjects(t *testing.T) {
 	}
 	good.pods = []string{pod("a", `[{"name":"neta","default-route":["10.0.0.1"]}]`, "Running")}
 	doctortest.Expect(t, run(good), "warn default-route: but Weft replaces it")
+
 	bad := &fakeCluster{
 		nads: []string{nad("neta", `{"type":"a/b"}`), nad("netd", `{"cniVersion":"1.0.0","type":"vlan","ipam":{"type":"dhcp"}}`)},
 		pods: []string{pod("a", `[{"name":"netd","interface":"eth0"}]`, "Running")},
 	}
 	doctortest.Expect(t, run(bad), "fault networks: NetworkAttachmentDefinition ns/neta", "fault pods: pod ns/a", "warn dhcp: /run/cni/dhcp.sock",
 		`warn plugins: "vlan"`, `warn plugins: "dhcp"`, "ok networks: Weft accepts 1 of 2", "ok pods: Weft accepts 0 of 1")
+
 	h.Write("run/cni/dhcp.sock", "")
 	h.Program("dhcp")
 	h.Program("vlan")
 	bad.nads, bad.pods = bad.nads[1:], nil
 	doctortest.Expect(t, run(bad), "ok dhcp: /run/cni/dhcp.sock exists")
+
 	c := run(&fakeCluster{err: errors.New("not for you")})
 	if seen := strings.Join(c.Unseen, "\n"); !strings.Contains(seen, "networks and pods: ") || !strings.Contains(seen, "not for you") {
 		t.Errorf("unseen: %q", c.Unseen)

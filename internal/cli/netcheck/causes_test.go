@@ -16,6 +16,7 @@ import (
 func TestCausesFitTheEvidence(t *testing.T) {
 	all := []string{macFilter, wrongVLAN, ipFilter, "br_netfilter", "MultiNetworkPolicy", "isolates its ports", "but not n2"}
 	none := policyVerdict{certain: true}
+
 	for name, tc := range map[string]struct {
 		plugin    string
 		neighbour Neighbour
@@ -23,17 +24,71 @@ func TestCausesFitTheEvidence(t *testing.T) {
 		policy    policyVerdict
 		want      []string
 	}{
-		"silence":             {"macvlan", Silent, []bool{false, false}, none, []string{macFilter, wrongVLAN}},
-		"silence on ipvlan":   {"ipvlan", Silent, []bool{false, false}, none, []string{ipFilter, wrongVLAN}},
-		"one silent port":     {"macvlan", Silent, []bool{true, false}, none, []string{macFilter, wrongVLAN, "but not n2"}},
-		"only the gateway":    {"macvlan", Silent, []bool{true, true}, none, []string{"isolates its ports"}},
-		"only broadcasts":     {"macvlan", Heard, []bool{false, false}, none, []string{macFilter}},
-		"only ARP":            {"macvlan", Answers, []bool{true, true}, none, []string{ipFilter}},
-		"only ARP on bridges": {"bridge", Answers, []bool{true, true}, none, []string{ipFilter, "br_netfilter"}},
-		"a policy":            {"bridge", Answers, []bool{true, true}, policyVerdict{[]string{"ns/p"}, true}, []string{"MultiNetworkPolicy"}},
-		"unreadable policies": {"macvlan", Answers, []bool{true, true}, policyVerdict{}, []string{ipFilter, "MultiNetworkPolicy"}},
-		"one node":            {"macvlan", "", []bool{false}, none, []string{macFilter, wrongVLAN}},
-		"one healthy node":    {"macvlan", "", []bool{true}, none, nil},
+		"silence": {
+			plugin:    "macvlan",
+			neighbour: Silent,
+			gateways:  []bool{false, false},
+			policy:    none,
+			want:      []string{macFilter, wrongVLAN},
+		},
+		"silence on ipvlan": {
+			plugin:    "ipvlan",
+			neighbour: Silent,
+			gateways:  []bool{false, false},
+			policy:    none,
+			want:      []string{ipFilter, wrongVLAN},
+		},
+		"one silent port": {
+			plugin:    "macvlan",
+			neighbour: Silent,
+			gateways:  []bool{true, false},
+			policy:    none,
+			want:      []string{macFilter, wrongVLAN, "but not n2"},
+		},
+		"only the gateway": {
+			plugin:    "macvlan",
+			neighbour: Silent,
+			gateways:  []bool{true, true},
+			policy:    none,
+			want:      []string{"isolates its ports"},
+		},
+		"only broadcasts": {
+			plugin:    "macvlan",
+			neighbour: Heard,
+			gateways:  []bool{false, false},
+			policy:    none,
+			want:      []string{macFilter},
+		},
+		"only ARP": {
+			plugin:    "macvlan",
+			neighbour: Answers,
+			gateways:  []bool{true, true},
+			policy:    none,
+			want:      []string{ipFilter},
+		},
+		"only ARP on bridges": {
+			plugin:    "bridge",
+			neighbour: Answers,
+			gateways:  []bool{true, true},
+			policy:    none,
+			want:      []string{ipFilter, "br_netfilter"},
+		},
+		"a policy": {
+			plugin:    "bridge",
+			neighbour: Answers,
+			gateways:  []bool{true, true},
+			policy:    policyVerdict{[]string{"ns/p"}, true},
+			want:      []string{"MultiNetworkPolicy"},
+		},
+		"unreadable policies": {
+			plugin:    "macvlan",
+			neighbour: Answers,
+			gateways:  []bool{true, true},
+			policy:    policyVerdict{},
+			want:      []string{ipFilter, "MultiNetworkPolicy"},
+		},
+		"one node":         {plugin: "macvlan", gateways: []bool{false}, policy: none, want: []string{macFilter, wrongVLAN}},
+		"one healthy node": {plugin: "macvlan", gateways: []bool{true}, policy: none},
 	} {
 		c := &check{plugin: facts.Plugin(tc.plugin)}
 		nodes := []string{"n1", "n2"}
@@ -45,6 +100,7 @@ func TestCausesFitTheEvidence(t *testing.T) {
 			}
 			c.members = append(c.members, m)
 		}
+
 		got := c.report().Problems
 		wrong := func(cause string) bool {
 			return strings.Contains(strings.Join(got, ""), cause) != slices.Contains(tc.want, cause)

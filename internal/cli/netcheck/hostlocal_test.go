@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 )
@@ -45,9 +47,11 @@ func requestedBy(t *testing.T, c *check, m *member) string {
 		IPs             []string
 		Args            struct{ IPs []string } `json:"cni-args"`
 	}
-	if err := json.Unmarshal([]byte(value), &requests); err != nil || len(requests) != 1 || requests[0].Name != "lan" || requests[0].Interface != device {
-		t.Fatalf("the annotation is %s (%v)", value, err)
-	}
+	err := json.Unmarshal([]byte(value), &requests)
+	require.NoError(t, err)
+	require.Len(t, requests, 1)
+	require.Equal(t, "lan", requests[0].Name)
+	require.Equal(t, device, requests[0].Interface)
 	return strings.Join(slices.Concat(requests[0].IPs, requests[0].Args.IPs), "+")
 }
 

@@ -26,7 +26,7 @@ func run(t *testing.T, command string, lines ...string) {
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Stdin = strings.NewReader(strings.Join(lines, "\n"))
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v\n%s", command, err, out)
+		t.Fatalf("run %s: %v\n%s", command, err, out)
 	}
 }
 

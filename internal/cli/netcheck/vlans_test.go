@@ -25,20 +25,45 @@ func TestUnusableVLANIsAWarning(t *testing.T) {
 		lacking    = `,"vlans":{"br1":{"filtering":true}}`
 		carrying   = `,"vlans":{"br1":{"filtering":true,"carried":"AAAQ"}}`
 	)
+
 	for name, c := range map[string]struct {
 		reports            [2]string
 		size               int // of the largest probe that arrives
 		problems, warnings int
 		want               []string
 	}{
-		"the probes meet on the untagged LAN": {[2]string{unfiltered, unfiltered}, 1500, 0, 1, []string{
-			"Warning: network default/iot: on n1, n2, bridge br1 does not filter VLANs", "docs/guides/prepare-nodes.md", "[unusable-vlan]",
-		}},
-		"one uplink lacks the VLAN": {[2]string{carrying, lacking}, 0, 1, 1, []string{
-			"Problem: n2 is at fault: its bridge does not pass the network's VLAN", "Warning: network default/iot: on n2, no uplink of bridge br1 carries VLAN 20",
-		}},
-		"an older agent": {[2]string{carrying, ""}, 1500, 0, 0, []string{"Not checked: whether the bridge of network default/iot carries its VLANs on n2,"}},
-		"no fault":       {[2]string{carrying, carrying}, 1500, 0, 0, []string{"works between these 2 nodes"}},
+		"the probes meet on the untagged LAN": {
+			reports:  [2]string{unfiltered, unfiltered},
+			size:     1500,
+			problems: 0,
+			warnings: 1,
+			want: []string{
+				"Warning: network default/iot: on n1, n2, bridge br1 does not filter VLANs", "docs/guides/prepare-nodes.md", "[unusable-vlan]",
+			},
+		},
+		"one uplink lacks the VLAN": {
+			reports:  [2]string{carrying, lacking},
+			size:     0,
+			problems: 1,
+			warnings: 1,
+			want: []string{
+				"Problem: n2 is at fault: its bridge does not pass the network's VLAN", "Warning: network default/iot: on n2, no uplink of bridge br1 carries VLAN 20",
+			},
+		},
+		"an older agent": {
+			reports:  [2]string{carrying, ""},
+			size:     1500,
+			problems: 0,
+			warnings: 0,
+			want:     []string{"Not checked: whether the bridge of network default/iot carries its VLANs on n2,"},
+		},
+		"no fault": {
+			reports:  [2]string{carrying, carrying},
+			size:     1500,
+			problems: 0,
+			warnings: 0,
+			want:     []string{"works between these 2 nodes"},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			server, api, o := newCluster(t, "{}")
@@ -56,11 +81,13 @@ func TestUnusableVLANIsAWarning(t *testing.T) {
 					}
 				}
 			}})
+
 			o.Network = "iot"
 			r, err := Run(t.Context(), api, o)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			var out strings.Builder
 			if err := r.WriteTable(&out); err != nil || len(r.Problems) != c.problems || len(r.Warnings) != c.warnings {
 				t.Errorf("want %d problems and %d warnings (%v) in:\n%s", c.problems, c.warnings, err, &out)

@@ -19,6 +19,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
 	"github.com/weftnet/weft/internal/cli/sandbox"
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/test/binaries"
@@ -208,11 +211,11 @@ func checkDemo(t *testing.T, r *sandbox.Report) {
 		"default/by-json net1 default/macvlan-conf [192.168.1.100/24]",
 		"default/by-json net2 kube-system/sriov-net [10.56.218.2/24]",
 	})
+
 	var probes []string
 	for _, p := range r.Probes {
-		if p.Error != "" || p.Milliseconds < 0 {
-			t.Errorf("%+v", p)
-		}
+		assert.Empty(t, p.Error)
+		assert.GreaterOrEqual(t, p.Milliseconds, 0)
 		probes = append(probes, fmt.Sprintf("%s %s>%s", p.Network, p.From.Address, p.To.Address))
 	}
 	equal(t, probes, []string{
@@ -221,6 +224,7 @@ func checkDemo(t *testing.T, r *sandbox.Report) {
 		"default/macvlan-conf 192.168.1.2>192.168.1.3", "default/macvlan-conf 192.168.1.3>192.168.1.100",
 		"default/macvlan-conf 192.168.1.100>192.168.1.2",
 	})
+
 	byJSON := r.Pods[4]
 	if got := byJSON.Interfaces[1].MAC; got != "c2:b0:57:49:47:f1" {
 		t.Errorf("the asked MAC is %s", got)
@@ -230,12 +234,16 @@ func checkDemo(t *testing.T, r *sandbox.Report) {
 			t.Errorf("pod %s: no plugin time", p.Name)
 		}
 	}
+
 	status := byJSON.NetworkStatus
-	if len(status) != 3 || status[0].Name != "pods" || !status[0].Default || status[1].Default ||
-		status[1].Name != "default/macvlan-conf" || status[1].MAC != "c2:b0:57:49:47:f1" ||
-		!slices.Equal(status[1].IPs, []string{"192.168.1.100"}) || !slices.Equal(status[1].Gateway, []string{"192.168.1.1"}) {
-		t.Errorf("network-status %+v", status)
-	}
+	require.Len(t, status, 3)
+	assert.Equal(t, "pods", status[0].Name)
+	assert.True(t, status[0].Default, "status[0].Default")
+	assert.False(t, status[1].Default, "status[1].Default")
+	assert.Equal(t, "default/macvlan-conf", status[1].Name)
+	assert.Equal(t, "c2:b0:57:49:47:f1", status[1].MAC)
+	assert.Equal(t, []string{"192.168.1.100"}, status[1].IPs)
+	assert.Equal(t, []string{"192.168.1.1"}, status[1].Gateway)
 }
 
 func TestCut(t *testing.T) {
@@ -244,7 +252,7 @@ func TestCut(t *testing.T) {
 	r := report(t, false, 1, "-f", "../../../examples/demo", "--cut", "br-blue")
 	for _, p := range r.Probes {
 		if failed := p.Error != ""; failed != (p.Network == "default/blue") {
-			t.Errorf("%+v", p)
+			t.Errorf("got the ping %+v, want a failure only on default/blue", p)
 		}
 	}
 	r = report(t, false, 1, "-f", "../../../examples/demo", "--cut", "nolink")
@@ -382,10 +390,10 @@ func TestForbidden(t *testing.T) {
 	both := []syscall.SysProcIDMap{{ContainerID: 0, HostID: 0, Size: 1}, {ContainerID: nobody, HostID: nobody, Size: 1}}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWUSER, UidMappings: both, GidMappings: both, GidMappingsEnableSetgroups: true}
 	_, stderr, code := run(t, cmd)
-	if code != 1 || !strings.Contains(stderr, "create namespaces:") || !strings.Contains(stderr, "sudo") ||
-		!strings.Contains(stderr, "sysctl -w user.max_user_namespaces=10000") {
-		t.Errorf("exit code %d, stderr %q", code, stderr)
-	}
+	assert.Equal(t, 1, code)
+	assert.Contains(t, stderr, "create namespaces:")
+	assert.Contains(t, stderr, "sudo")
+	assert.Contains(t, stderr, "sysctl -w user.max_user_namespaces=10000")
 }
 
 // slowDir returns manifests for a pod whose plugin logs its ADD and then sleeps.
@@ -556,7 +564,7 @@ func checkEnter(t *testing.T, user bool, stdout string) {
 			cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
 		}
 		if out, err := cmd.CombinedOutput(); err != nil || !bytes.Contains(out, []byte("10.9.0.3")) {
-			t.Errorf("%s: %v: %s", enter, err, out)
+			t.Errorf("%s: got %v and %q, want the address 10.9.0.3", enter, err, out)
 		}
 		return
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"golang.org/x/sys/unix"
 
 	"github.com/weftnet/weft/internal/cni/netconf"
@@ -45,22 +46,29 @@ func published(t *testing.T, dir string) (*nodeFiles, *netconf.Conf, []netconf.N
 	}
 	conf, warnings, err := netconf.Parse(list.Plugins[0].Bytes)
 	if err != nil || len(warnings) > 0 {
-		t.Fatalf("%s: %v, %v", list.Plugins[0].Bytes, warnings, err)
+		t.Fatalf("parse %s: got the warnings %v and the error %v, want neither", list.Plugins[0].Bytes, warnings, err)
 	}
-	if conf.Type != "weft-cni" || conf.BinDir != "/bins" || conf.StateDir != stateDir || conf.Manifests != manifestsDir ||
-		conf.Kubeconfig != "" || conf.AgentSocketSet || list.Name != conf.Name || list.CNIVersion != conf.CNIVersion {
-		t.Errorf("published %s", list.Plugins[0].Bytes)
-	}
+	assert.Equal(t, "weft-cni", conf.Type)
+	assert.Equal(t, "/bins", conf.BinDir)
+	assert.Equal(t, stateDir, conf.StateDir)
+	assert.Equal(t, manifestsDir, conf.Manifests)
+	assert.Empty(t, conf.Kubeconfig)
+	assert.False(t, conf.AgentSocketSet, "conf.AgentSocketSet")
+	assert.Equal(t, conf.Name, list.Name)
+	assert.Equal(t, conf.CNIVersion, list.CNIVersion)
 	return f, conf, f.networks(list)
 }
 
 func TestNodeWithoutFiles(t *testing.T) {
 	dir := nodeDir(t, map[string]string{"pods.yaml": ""})
 	f, conf, networks := published(t, dir)
-	if conf.Name != "weft" || conf.CNIVersion != "1.1.0" || conf.ClusterNetwork != clusterFile || conf.ConfDir != dir ||
-		!conf.Capabilities[annotationsCapability] || f.pods != "" || len(networks) != 0 {
-		t.Errorf("got %s, pod network %q, %d networks", conf.Raw, f.pods, len(networks))
-	}
+	assert.Equal(t, "weft", conf.Name)
+	assert.Equal(t, "1.1.0", conf.CNIVersion)
+	assert.Equal(t, clusterFile, conf.ClusterNetwork)
+	assert.Equal(t, dir, conf.ConfDir)
+	assert.True(t, conf.Capabilities[annotationsCapability], "conf.Capabilities[annotationsCapability]")
+	assert.Empty(t, f.pods)
+	assert.Empty(t, networks)
 }
 
 func TestNodeWithMultus(t *testing.T) {
@@ -72,10 +80,13 @@ func TestNodeWithMultus(t *testing.T) {
 	})
 	f, conf, networks := published(t, dir)
 	a := filepath.Join(dir, "10-a.conf")
-	if conf.Name != "m" || conf.CNIVersion != "0.3.1" || conf.ClusterNetwork != a || conf.ReadinessIndicatorFile != "/var/run/gone" ||
-		!conf.NamespaceIsolation || conf.ConfDir != filepath.Join(dir, "net.d") || f.pods != a {
-		t.Errorf("got %s, pod network %q", conf.Raw, f.pods)
-	}
+	assert.Equal(t, "m", conf.Name)
+	assert.Equal(t, "0.3.1", conf.CNIVersion)
+	assert.Equal(t, a, conf.ClusterNetwork)
+	assert.Equal(t, "/var/run/gone", conf.ReadinessIndicatorFile)
+	assert.True(t, conf.NamespaceIsolation, "conf.NamespaceIsolation")
+	assert.Equal(t, filepath.Join(dir, "net.d"), conf.ConfDir)
+	assert.Equal(t, a, f.pods)
 	if want := []string{"by-name", a, "/etc/cni/net.d/none.conf"}; !slices.Equal(conf.DefaultNetworks, want) {
 		t.Errorf("default networks %q, want %q", conf.DefaultNetworks, want)
 	}
@@ -109,7 +120,7 @@ func TestFindFilesErrors(t *testing.T) {
 	for at, want := range []error{regular.ErrNotRegular, regular.ErrTooLarge, nil} {
 		name := []string{"10-fifo.conf", "big.conf", "out.conf"}[at]
 		if err := f.errs[at]; want != nil && !errors.Is(err, want) || !strings.Contains(err.Error(), name) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got the error %v, want %v with the file's name", name, err, want)
 		}
 	}
 	if _, err := findFiles(filepath.Join(dir, "none")); !errors.Is(err, os.ErrNotExist) {

@@ -16,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/netstatus"
 	"github.com/weftnet/weft/internal/cni/plan"
@@ -119,10 +121,10 @@ func TestHint(t *testing.T) {
 		return nil, fs.ErrNotExist
 	}
 	got := hint(1000, read)
-	if !strings.Contains(got, "sudo") || !strings.Contains(got, "sysctl -w kernel.apparmor_restrict_unprivileged_userns=0") ||
-		strings.Contains(got, "max_user_namespaces") || strings.Contains(got, "userns_clone") {
-		t.Errorf("got %q", got)
-	}
+	assert.Contains(t, got, "sudo")
+	assert.Contains(t, got, "sysctl -w kernel.apparmor_restrict_unprivileged_userns=0")
+	assert.NotContains(t, got, "max_user_namespaces")
+	assert.NotContains(t, got, "userns_clone")
 	clear(settings)
 	if got := hint(1000, read); !strings.Contains(got, "sudo") || strings.Contains(got, "sysctl") {
 		t.Errorf("nothing known: got %q", got)

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
 
@@ -160,8 +161,10 @@ func (term *terminal) await(text string) {
 func (term *terminal) ended() int {
 	term.t.Helper()
 	err := term.cmd.Wait()
-	if exit, ok := errors.AsType[*exec.ExitError](err); !ok && err != nil || ok && !exit.Exited() {
-		term.t.Errorf("helper: %v", err)
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		assert.True(term.t, exit.Exited(), "the helper ended with %v, want an exit code", err)
+	} else {
+		assert.NoError(term.t, err, "run the helper")
 	}
 	return term.cmd.ProcessState.ExitCode()
 }

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
@@ -69,8 +71,9 @@ func FuzzBound(f *testing.F) {
 			return
 		}
 		got := cnierr.Hyphenate(cnierr.Bound(s, limit))
-		if len(got) > limit || !utf8.ValidString(got) || strings.ContainsAny(got, "\n\r\x00\u202e") || strings.Contains(strings.ToLower(got), "not found") {
-			t.Errorf("Hyphenate(Bound(%q, %d)) = %q", s, limit, got)
-		}
+		assert.LessOrEqual(t, len(got), limit)
+		assert.True(t, utf8.ValidString(got), "utf8.ValidString(got)")
+		assert.NotRegexp(t, "[\n\r\x00\u202e]", got)
+		assert.NotContains(t, strings.ToLower(got), "not found")
 	})
 }

@@ -111,7 +111,7 @@ func (n *node) run(verb string) (code int, stdout string) {
 	}
 	var e struct{ Code int }
 	if _, ok := errors.AsType[*exec.ExitError](err); !ok || json.Unmarshal(out.Bytes(), &e) != nil {
-		n.t.Fatalf("%s: %v\n%s\n%s", verb, err, out.String(), stderr.String())
+		n.t.Fatalf("run %s: %v\n%s\n%s", verb, err, out.String(), stderr.String())
 	}
 	return e.Code, out.String()
 }
@@ -120,7 +120,7 @@ func (n *node) ok(verb string) string {
 	n.t.Helper()
 	code, out := n.run(verb)
 	if code != 0 {
-		n.t.Fatalf("%s: %s", verb, out)
+		n.t.Fatalf("%s failed: %s", verb, out)
 	}
 	return out
 }

@@ -111,7 +111,7 @@ func TestInfoOfPluginAlone(t *testing.T) {
 	}
 	for _, d := range []string{dir, filepath.Join(dir, "cni")} {
 		if info, err := os.Stat(d); err != nil || info.Mode() != os.ModeDir|0o755 {
-			t.Errorf("%s: %v, %v", d, info.Mode(), err)
+			t.Errorf("%s has the mode %v, %v; want a directory with 0755", d, info.Mode(), err)
 		}
 	}
 	if got, err := devices.ReadInfo(conf, a); got != nil || err != nil {
@@ -198,12 +198,14 @@ func TestInfoStaysInside(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	t.Run("device plugin's file", func(t *testing.T) {
 		dir := t.TempDir()
 		conf, a := attachment(dir)
 		link(t, secret, dpFile(dir))
 		wantError(t, devices.CopyInfo(conf, a), cnierr.Config, "is a symbolic link")
 	})
+
 	t.Run("file to be replaced", func(t *testing.T) {
 		dir := t.TempDir()
 		conf, a := attachment(dir)
@@ -213,7 +215,7 @@ func TestInfoStaysInside(t *testing.T) {
 			t.Fatal(err)
 		}
 		if info, err := os.Lstat(filepath.Join(dir, "cni", "f")); err != nil || !info.Mode().IsRegular() {
-			t.Errorf("%v, %v", info.Mode(), err)
+			t.Errorf("got the mode %v, %v; want a regular file", info.Mode(), err)
 		}
 		link(t, secret, filepath.Join(dir, "cni", "g"))
 		a.RuntimeConfig[devices.InfoCapability] = netconf.String(dir + "/cni/g")
@@ -223,6 +225,7 @@ func TestInfoStaysInside(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
+
 	t.Run("directories", func(t *testing.T) {
 		dir, other := t.TempDir(), t.TempDir()
 		conf, a := attachment(dir)
@@ -234,6 +237,7 @@ func TestInfoStaysInside(t *testing.T) {
 			t.Errorf("files %q", names)
 		}
 	})
+
 	t.Run("other paths", func(t *testing.T) {
 		dir := t.TempDir()
 		conf, a := attachment(dir)
@@ -256,6 +260,7 @@ func TestInfoStaysInside(t *testing.T) {
 			t.Errorf("files %q", names)
 		}
 	})
+
 	if fileText(t, secret) != pciInfo {
 		t.Error("a file outside was changed")
 	}

@@ -252,26 +252,38 @@ func TestChain(t *testing.T) {
 		"aux/30.json": `{"type":"pd"}`, "empty": "dir", "out": "-> /etc",
 	})
 	cluster := filepath.Join(dir, "1.conflist")
+
 	for name, c := range map[string]struct {
 		need, cluster, path string
 		chained, warnings   []string
 	}{
 		"sorted, without the broken ones": {
-			"chain/aux", cluster, "DIR/aux",
-			[]string{`{"type":"pb"}`, `{"type":"pc"}`},
-			[]string{
+			need:    "chain/aux",
+			cluster: cluster,
+			path:    "DIR/aux",
+			chained: []string{`{"type":"pb"}`, `{"type":"pc"}`},
+			warnings: []string{
 				`auxiliary chain "aux" | chained plugin DIR/aux/15.conf`,
 				`auxiliary chain "aux" | chained plugin DIR/aux/16.conf: is not a regular file; it is skipped`,
 			},
 		},
-		"no cluster file": {"chain/aux", "", "", nil, []string{`auxiliary chain "aux" | the cluster network is not a file`}},
-		"a path as name":  {"chain/../aux", cluster, "", nil, []string{`auxiliary chain "../aux" | is not a valid directory name`}},
-		"leads out":       {"chain/out", cluster, "", nil, []string{`auxiliary chain "out" | path escapes from parent`}},
+		"no cluster file": {need: "chain/aux", warnings: []string{`auxiliary chain "aux" | the cluster network is not a file`}},
+		"a path as name": {
+			need:     "chain/../aux",
+			cluster:  cluster,
+			warnings: []string{`auxiliary chain "../aux" | is not a valid directory name`},
+		},
+		"leads out": {
+			need:     "chain/out",
+			cluster:  cluster,
+			warnings: []string{`auxiliary chain "out" | path escapes from parent`},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			check(t, Read(&netconf.Conf{}, plan.Need(c.need), c.cluster), dir, c.path, "", c.chained, c.warnings)
 		})
 	}
+
 	check(t, Read(&netconf.Conf{PrimaryConf: cluster}, "chain/aux", ""), dir, "DIR/aux", "",
 		[]string{`{"type":"pb"}`, `{"type":"pc"}`}, []string{`auxiliary chain "aux" | 15.conf`, `auxiliary chain "aux" | 16.conf`})
 	for _, need := range []plan.Need{"chain/empty", "chain/none"} {
@@ -311,11 +323,13 @@ func TestReadRegularErrors(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer root.Close()
+
 	for name, want := range map[string]string{"a": "12345", "in": "in", "again": "in"} {
 		if b, err := regular.ReadIn(root, name, 5); err != nil || string(b) != want {
-			t.Errorf("%s: %q, %v", name, b, err)
+			t.Errorf("ReadIn(%s) = %q, %v; want %q", name, b, err, want)
 		}
 	}
+
 	for name, want := range map[string]error{
 		"a": regular.ErrTooLarge, "f": regular.ErrNotRegular, "fifo": regular.ErrNotRegular, "none": fs.ErrNotExist, "sub": regular.ErrNotRegular, "loop": syscall.ELOOP, ".": regular.ErrNotRegular,
 	} {

@@ -15,6 +15,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
@@ -189,9 +191,12 @@ func TestConfWarnings(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if conf.Name != "n" || conf.Log.File != "/l" || conf.Log.Level != "panic" || conf.Log.MaxAge != 7 || conf.Strict || conf.AgentSocketSet {
-		t.Errorf("configuration %+v", conf)
-	}
+	assert.Equal(t, "n", conf.Name)
+	assert.Equal(t, "/l", conf.Log.File)
+	assert.Equal(t, "panic", conf.Log.Level)
+	assert.Equal(t, 7, conf.Log.MaxAge)
+	assert.False(t, conf.Strict, "conf.Strict")
+	assert.False(t, conf.AgentSocketSet, "conf.AgentSocketSet")
 	var got []string
 	for _, w := range warnings {
 		got = append(got, w.Field)
@@ -226,9 +231,11 @@ func TestParseNetwork(t *testing.T) {
 
 func TestDuplicateAndEscapedKeys(t *testing.T) {
 	n, err := netconf.ParseNetwork([]byte(`{"type":"p\u0061","capabilities":{"ips":true,"dns":null,"ips":false,"\u006dac":true}}`), "file x")
-	if err != nil || n.Plugins[0].Type != "pa" || n.Declares("ips") || n.Declares("dns") || !n.Declares("mac") {
-		t.Errorf("got %+v, %v", n, err)
-	}
+	require.NoError(t, err)
+	assert.Equal(t, "pa", n.Plugins[0].Type)
+	assert.False(t, n.Declares("ips"), `n.Declares("ips")`)
+	assert.False(t, n.Declares("dns"), `n.Declares("dns")`)
+	assert.True(t, n.Declares("mac"), `n.Declares("mac")`)
 }
 
 func TestNetworkErrors(t *testing.T) {
@@ -276,9 +283,14 @@ func FuzzConf(f *testing.F) {
 			t.Fatalf("configuration %v, error %v", conf, err)
 		}
 		checkErrors(t, err)
-		if conf != nil && (conf.Timeout <= 0 || conf.DelegateLimit < 0 || conf.StateDir[0] != '/' || !netconf.KnownVersion(conf.CNIVersion) ||
-			conf.ClusterNetwork == "" && len(conf.Delegates) == 0) {
-			t.Errorf("accepted %+v", conf)
+		if conf != nil {
+			assert.Positive(t, conf.Timeout)
+			assert.GreaterOrEqual(t, conf.DelegateLimit, 0)
+			assert.Equal(t, '/', conf.StateDir[0])
+			assert.True(t, netconf.KnownVersion(conf.CNIVersion), "netconf.KnownVersion(conf.CNIVersion)")
+			if conf.ClusterNetwork == "" {
+				assert.NotEmpty(t, conf.Delegates)
+			}
 		}
 	})
 }
@@ -291,6 +303,7 @@ func FuzzNetwork(f *testing.F) {
 	} {
 		f.Add([]byte(s))
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		n, err := netconf.ParseNetwork(b, "file x")
 		checkErrors(t, err)
@@ -301,9 +314,12 @@ func FuzzNetwork(f *testing.F) {
 			t.Errorf("accepted %+v", n)
 		}
 		for _, p := range n.Plugins {
-			if strings.ContainsAny(p.Type, "/\x00") || p.Type == "" || p.Type == "." || p.Type == ".." || !json.Valid(p.Conf) || !strings.Contains(string(b), string(p.Conf)) {
-				t.Errorf("accepted plugin %q %s", p.Type, p.Conf)
-			}
+			assert.NotRegexp(t, "[/\x00]", p.Type)
+			assert.NotEmpty(t, p.Type)
+			assert.NotEqual(t, ".", p.Type)
+			assert.NotEqual(t, "..", p.Type)
+			assert.True(t, json.Valid(p.Conf), "json.Valid(p.Conf)")
+			assert.Contains(t, string(b), string(p.Conf))
 			var keys struct{ Capabilities json.RawMessage }
 			var want map[string]bool
 			if err := json.Unmarshal(p.Conf, &keys); err != nil {
@@ -325,9 +341,10 @@ func checkErrors(t *testing.T, err error) {
 		t.Errorf("the error contains no CNI error: %v", err)
 	}
 	for _, f := range cnierr.All(err) {
-		if f.Code != cnierr.Config || f.Object == "" || strings.Contains(strings.ToLower(f.Error()), "not found") || strings.Contains(f.Error(), "\n") {
-			t.Errorf("malformed error %+v", f)
-		}
+		assert.Equal(t, cnierr.Config, f.Code)
+		assert.NotEmpty(t, f.Object)
+		assert.NotContains(t, strings.ToLower(f.Error()), "not found")
+		assert.NotContains(t, f.Error(), "\n")
 	}
 }
 
@@ -337,7 +354,7 @@ func TestNetworkName(t *testing.T) {
 		"": false, "-a": false, ".a": false, "_a": false, "a b": false, "a/b": false, "é": false, "a\n": false, strings.Repeat("a", 256): false,
 	} {
 		if err := netconf.NetworkName(name); (err == nil) != ok {
-			t.Errorf("%q: %v", name, err)
+			t.Errorf("NetworkName(%q) = %v, want success %t", name, err, ok)
 		}
 	}
 }

@@ -23,69 +23,86 @@ func TestEntries(t *testing.T) {
 		info, want   string
 	}{
 		{
-			"bridge as pod network", `{"cniVersion":"1.0.0","interfaces":[{"name":"br0","mac":"02:00:00:00:00:01"},{"name":"veth1","mac":"02:00:00:00:00:02"},` +
+			name: "bridge as pod network",
+			result: `{"cniVersion":"1.0.0","interfaces":[{"name":"br0","mac":"02:00:00:00:00:01"},{"name":"veth1","mac":"02:00:00:00:00:02"},` +
 				`{"name":"net1","mac":"02:00:00:00:00:03",` + ns + `}],"ips":[{"interface":2,"address":"10.1.0.2/24","gateway":"10.1.0.1"},{"interface":2,"address":"fd01::2/64","gateway":"fd01::1"}],` +
-				`"routes":[{"dst":"0.0.0.0/0"},{"dst":"::/0","gw":"fd01::1"}],"dns":{"nameservers":["10.1.0.53"],"domain":"d","search":["s"],"options":["o"]}}`, true, "",
-			`[{"name":"default/n","interface":"net1","ips":["10.1.0.2","fd01::2"],"mac":"02:00:00:00:00:03","default":true,` +
+				`"routes":[{"dst":"0.0.0.0/0"},{"dst":"::/0","gw":"fd01::1"}],"dns":{"nameservers":["10.1.0.53"],"domain":"d","search":["s"],"options":["o"]}}`,
+			primary: true,
+			want: `[{"name":"default/n","interface":"net1","ips":["10.1.0.2","fd01::2"],"mac":"02:00:00:00:00:03","default":true,` +
 				`"dns":{"nameservers":["10.1.0.53"],"domain":"d","search":["s"],"options":["o"]},"gateway":["10.1.0.1","fd01::1"]}]`,
 		},
 		{
-			"macvlan with mtu", `{"cniVersion":"1.1.0","interfaces":[{"name":"net1","mac":"02:00:00:00:00:03","mtu":1400,` + ns + `}],"ips":[{"interface":0,"address":"192.168.1.200/24"}]}`, false, "",
-			`[{"name":"default/n","interface":"net1","ips":["192.168.1.200"],"mac":"02:00:00:00:00:03","mtu":1400}]`,
+			name:   "macvlan with mtu",
+			result: `{"cniVersion":"1.1.0","interfaces":[{"name":"net1","mac":"02:00:00:00:00:03","mtu":1400,` + ns + `}],"ips":[{"interface":0,"address":"192.168.1.200/24"}]}`,
+			want:   `[{"name":"default/n","interface":"net1","ips":["192.168.1.200"],"mac":"02:00:00:00:00:03","mtu":1400}]`,
 		},
 		{
-			"ptp", `{"cniVersion":"0.4.0","interfaces":[{"name":"veth1"},{"name":"net1",` + ns + `}],"ips":[{"version":"4","interface":1,"address":"10.1.0.2/24","gateway":"10.1.0.1"}],"routes":[{"dst":"0.0.0.0/0"}]}`, false, "",
-			`[{"name":"default/n","interface":"net1","ips":["10.1.0.2"],"gateway":["10.1.0.1"]}]`,
+			name:   "ptp",
+			result: `{"cniVersion":"0.4.0","interfaces":[{"name":"veth1"},{"name":"net1",` + ns + `}],"ips":[{"version":"4","interface":1,"address":"10.1.0.2/24","gateway":"10.1.0.1"}],"routes":[{"dst":"0.0.0.0/0"}]}`,
+			want:   `[{"name":"default/n","interface":"net1","ips":["10.1.0.2"],"gateway":["10.1.0.1"]}]`,
 		},
 		{
-			"host-device", `{"cniVersion":"1.0.0","interfaces":[{"name":"net1","mac":"02:00:00:00:00:03",` + ns + `}]}`, false,
-			` {"type":"pci","pci":{"pci-address":"0000:03:02.0","n":9007199254740993,"x":"<"}} `,
-			`[{"name":"default/n","interface":"net1","mac":"02:00:00:00:00:03","device-info":{"type":"pci","pci":{"pci-address":"0000:03:02.0","n":9007199254740993,"x":"<"}}}]`,
+			name:   "host-device",
+			result: `{"cniVersion":"1.0.0","interfaces":[{"name":"net1","mac":"02:00:00:00:00:03",` + ns + `}]}`,
+			info:   ` {"type":"pci","pci":{"pci-address":"0000:03:02.0","n":9007199254740993,"x":"<"}} `,
+			want:   `[{"name":"default/n","interface":"net1","mac":"02:00:00:00:00:03","device-info":{"type":"pci","pci":{"pci-address":"0000:03:02.0","n":9007199254740993,"x":"<"}}}]`,
 		},
 		{
-			"calico: one interface, of the host", `{"cniVersion":"0.3.1","interfaces":[{"name":"cali1"}],"ips":[{"version":"4","address":"10.1.0.2/32"}]}`, true, "",
-			`[{"name":"default/n","ips":["10.1.0.2"],"default":true}]`,
+			name:    "calico: one interface, of the host",
+			result:  `{"cniVersion":"0.3.1","interfaces":[{"name":"cali1"}],"ips":[{"version":"4","address":"10.1.0.2/32"}]}`,
+			primary: true,
+			want:    `[{"name":"default/n","ips":["10.1.0.2"],"default":true}]`,
 		},
 		{
-			"one interface of the host, named by the address", `{"cniVersion":"1.0.0","interfaces":[{"name":"cali1","mac":"02:00:00:00:00:03"}],"ips":[{"interface":0,"address":"10.1.0.2/32"}]}`, false, "",
-			`[{"name":"default/n","ips":["10.1.0.2"]}]`,
+			name:   "one interface of the host, named by the address",
+			result: `{"cniVersion":"1.0.0","interfaces":[{"name":"cali1","mac":"02:00:00:00:00:03"}],"ips":[{"interface":0,"address":"10.1.0.2/32"}]}`,
+			want:   `[{"name":"default/n","ips":["10.1.0.2"]}]`,
 		},
 		{
-			"two interfaces of the host", `{"cniVersion":"1.0.0","interfaces":[{"name":"br0"},{"name":"cali1"}],"ips":[{"address":"10.1.0.2/32"},{"interface":0,"address":"10.1.0.1/32"}]}`, true, "",
-			`[{"name":"default/n","ips":["10.1.0.2"],"default":true}]`,
+			name:    "two interfaces of the host",
+			result:  `{"cniVersion":"1.0.0","interfaces":[{"name":"br0"},{"name":"cali1"}],"ips":[{"address":"10.1.0.2/32"},{"interface":0,"address":"10.1.0.1/32"}]}`,
+			primary: true,
+			want:    `[{"name":"default/n","ips":["10.1.0.2"],"default":true}]`,
 		},
 		{
-			"two interfaces of the host, each address names one", `{"cniVersion":"1.0.0","interfaces":[{"name":"br0"},{"name":"cali1"}],"ips":[{"interface":1,"address":"10.1.0.2/32"}]}`, false, "",
-			`[{"name":"default/n","ips":["10.1.0.2"]}]`,
+			name:   "two interfaces of the host, each address names one",
+			result: `{"cniVersion":"1.0.0","interfaces":[{"name":"br0"},{"name":"cali1"}],"ips":[{"interface":1,"address":"10.1.0.2/32"}]}`,
+			want:   `[{"name":"default/n","ips":["10.1.0.2"]}]`,
 		},
 		{
-			"B43: two in the sandbox, the gateway on the second",
-			`{"cniVersion":"1.0.0","interfaces":[{"name":"net1","mac":"02:00:00:00:00:01",` + ns + `},{"name":"net1.5","mac":"02:00:00:00:00:02",` + ns + `}],` +
-				`"ips":[{"interface":0,"address":"10.1.0.2/24"},{"interface":1,"address":"10.2.0.2/24","gateway":"10.2.0.1"}],"routes":[{"dst":"0.0.0.0/0"}],"dns":{"domain":"d"}}`, true, `{"type":"pci"}`,
-			`[{"name":"default/n","interface":"net1","ips":["10.1.0.2"],"mac":"02:00:00:00:00:01","dns":{"domain":"d"},"device-info":{"type":"pci"},"gateway":["10.2.0.1"]},` +
+			name: "B43: two in the sandbox, the gateway on the second",
+			result: `{"cniVersion":"1.0.0","interfaces":[{"name":"net1","mac":"02:00:00:00:00:01",` + ns + `},{"name":"net1.5","mac":"02:00:00:00:00:02",` + ns + `}],` +
+				`"ips":[{"interface":0,"address":"10.1.0.2/24"},{"interface":1,"address":"10.2.0.2/24","gateway":"10.2.0.1"}],"routes":[{"dst":"0.0.0.0/0"}],"dns":{"domain":"d"}}`,
+			primary: true,
+			info:    `{"type":"pci"}`,
+			want: `[{"name":"default/n","interface":"net1","ips":["10.1.0.2"],"mac":"02:00:00:00:00:01","dns":{"domain":"d"},"device-info":{"type":"pci"},"gateway":["10.2.0.1"]},` +
 				`{"name":"default/n","interface":"net1.5","ips":["10.2.0.2"],"mac":"02:00:00:00:00:02","default":true,"dns":{"domain":"d"},"gateway":["10.2.0.1"]}]`,
 		},
 		{
-			"unindexed addresses go to the last interface and host addresses are dropped",
-			`{"cniVersion":"1.0.0","interfaces":[{"name":"net1",` + ns + `},{"name":"veth1"},{"name":"net2",` + ns + `}],` +
-				`"ips":[{"address":"10.1.0.2/24"},{"interface":7,"address":"10.1.0.3/24"},{"interface":-1,"address":"10.1.0.4/24"},{"interface":1,"address":"10.1.0.1/24","gateway":"10.1.0.9"}]}`, true, "",
-			`[{"name":"default/n","interface":"net1","default":true},{"name":"default/n","interface":"net2","ips":["10.1.0.2","10.1.0.3","10.1.0.4"]}]`,
+			name: "unindexed addresses go to the last interface and host addresses are dropped",
+			result: `{"cniVersion":"1.0.0","interfaces":[{"name":"net1",` + ns + `},{"name":"veth1"},{"name":"net2",` + ns + `}],` +
+				`"ips":[{"address":"10.1.0.2/24"},{"interface":7,"address":"10.1.0.3/24"},{"interface":-1,"address":"10.1.0.4/24"},{"interface":1,"address":"10.1.0.1/24","gateway":"10.1.0.9"}]}`,
+			primary: true,
+			want:    `[{"name":"default/n","interface":"net1","default":true},{"name":"default/n","interface":"net2","ips":["10.1.0.2","10.1.0.3","10.1.0.4"]}]`,
 		},
-		{"B45: empty", `{}`, false, "", `[{"name":"default/n"}]`},
-		{"empty pod network", `{}`, true, "", `[{"name":"default/n","default":true}]`},
+		{name: "B45: empty", result: `{}`, want: `[{"name":"default/n"}]`},
+		{name: "empty pod network", result: `{}`, primary: true, want: `[{"name":"default/n","default":true}]`},
 		{
-			"0.2.0", `{"cniVersion":"0.2.0","ip4":{"ip":"10.1.0.2/24","gateway":"10.1.0.1","routes":[{"dst":"0.0.0.0/0"}]},"ip6":{"ip":"fd01::2/64"},"dns":{"nameservers":["10.1.0.53"]}}`, false, "",
-			`[{"name":"default/n","interface":"net1","ips":["10.1.0.2","fd01::2"],"dns":{"nameservers":["10.1.0.53"]},"gateway":["10.1.0.1"]}]`,
+			name:   "0.2.0",
+			result: `{"cniVersion":"0.2.0","ip4":{"ip":"10.1.0.2/24","gateway":"10.1.0.1","routes":[{"dst":"0.0.0.0/0"}]},"ip6":{"ip":"fd01::2/64"},"dns":{"nameservers":["10.1.0.53"]}}`,
+			want:   `[{"name":"default/n","interface":"net1","ips":["10.1.0.2","fd01::2"],"dns":{"nameservers":["10.1.0.53"]},"gateway":["10.1.0.1"]}]`,
 		},
-		{"0.1.0, empty", `{"cniVersion":"0.1.0"}`, false, "", `[{"name":"default/n"}]`},
+		{name: "0.1.0, empty", result: `{"cniVersion":"0.1.0"}`, want: `[{"name":"default/n"}]`},
 		{
-			"default routes: without gateway, of another table, and what only looks like one",
-			`{"cniVersion":"1.0.0","interfaces":[{"name":"net1",` + ns + `}],"ips":[{"address":"10.1.0.2/24"}],"routes":[{"dst":"0.0.0.0/0"},{"dst":"0.0.0.0/8","gw":"10.1.0.8"},` +
-				`{"dst":"0.0.0.0/0","gw":"10.1.0.7","table":100},{"dst":"::/0"},{"dst":"::/0","gw":"fe80::1","table":254},{"dst":"::/0","gw":"fe80::1","priority":9}]}`, false, "null",
-			`[{"name":"default/n","interface":"net1","ips":["10.1.0.2"],"gateway":["fe80::1"]}]`,
+			name: "default routes: without gateway, of another table, and what only looks like one",
+			result: `{"cniVersion":"1.0.0","interfaces":[{"name":"net1",` + ns + `}],"ips":[{"address":"10.1.0.2/24"}],"routes":[{"dst":"0.0.0.0/0"},{"dst":"0.0.0.0/8","gw":"10.1.0.8"},` +
+				`{"dst":"0.0.0.0/0","gw":"10.1.0.7","table":100},{"dst":"::/0"},{"dst":"::/0","gw":"fe80::1","table":254},{"dst":"::/0","gw":"fe80::1","priority":9}]}`,
+			info: "null",
+			want: `[{"name":"default/n","interface":"net1","ips":["10.1.0.2"],"gateway":["fe80::1"]}]`,
 		},
-		{"device info is not JSON", `{}`, false, "{", `[{"name":"default/n"}]`},
+		{name: "device info is not JSON", result: `{}`, info: "{", want: `[{"name":"default/n"}]`},
 	}
+
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			a := plan.Attachment{Network: "default/n", IfName: "net1", Default: test.primary}

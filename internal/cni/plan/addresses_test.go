@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/tenant"
@@ -29,10 +31,14 @@ func TestAddressRequest(t *testing.T) {
 	w.conf = `"strict":true,` + delegatesPA
 	p := mustPlan(t, w)
 	fixed, claimed := p.Attachments[1], p.Attachments[2]
-	if r := fixed.IPAM; r.Network != "default/lan" || r.CNIName != "cni" || r.Interface != "net1" || r.Space != "s" || r.Order != "lowest" ||
-		r.Claim != "" || r.Ranges[0].Requested.String() != "10.0.0.7" {
-		t.Errorf("first request: %+v", r)
-	}
+	r := fixed.IPAM
+	assert.Equal(t, "default/lan", r.Network)
+	assert.Equal(t, "cni", r.CNIName)
+	assert.Equal(t, "net1", r.Interface)
+	assert.Equal(t, "s", r.Space)
+	assert.Equal(t, "lowest", r.Order)
+	assert.Empty(t, r.Claim)
+	assert.Equal(t, "10.0.0.7", r.Ranges[0].Requested.String())
 	if r := claimed.IPAM; r.Claim != "vm.lan" || r.Interface != "net2" || r.Ranges[0].Requested.IsValid() {
 		t.Errorf("second request: %+v", r)
 	}

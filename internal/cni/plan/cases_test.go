@@ -44,6 +44,8 @@ func TestCases(t *testing.T) {
 		},
 	}
 	json1 := func(members string) string { return `[{"name":"neta",` + members + "}]" }
+
+	// test/conformance/README.md describes each case under its code, such as B1.
 	cases := []struct {
 		name string
 		w    fixture

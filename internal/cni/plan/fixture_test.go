@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
@@ -160,10 +161,12 @@ func checkErrors(t testing.TB, err error) {
 	}
 	for _, f := range all {
 		text := f.Error()
-		if f.Code == 0 || f.Object == "" || f.Text == "" || strings.ContainsAny(text, "\n\r") || len(text) > cnierr.MaxText ||
-			strings.Contains(strings.ToLower(text), "not found") {
-			t.Errorf("malformed error: code %d, object %q, %q", f.Code, f.Object, text)
-		}
+		assert.NotZero(t, f.Code)
+		assert.NotEmpty(t, f.Object)
+		assert.NotEmpty(t, f.Text)
+		assert.NotRegexp(t, "[\n\r]", text)
+		assert.LessOrEqual(t, len(text), cnierr.MaxText)
+		assert.NotContains(t, strings.ToLower(text), "not found")
 		if f.Code == cnierr.Internal {
 			t.Errorf("internal error: %q", text)
 		}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"pgregory.net/rapid"
 
 	"github.com/weftnet/weft/internal/cni/netconf"
@@ -32,10 +33,12 @@ func checkPlan(t testing.TB, p *plan.Plan) {
 		if !netconf.KnownVersion(a.Conf.CNIVersion) || len(a.Conf.Plugins) == 0 {
 			t.Errorf("attachment %d: version %q, %d plugins", i, a.Conf.CNIVersion, len(a.Conf.Plugins))
 		}
+
 		for _, plugin := range a.Conf.Plugins {
-			if strings.Contains(plugin.Type, "/") || plugin.Type == "" || plugin.Type == ".." || !json.Valid(plugin.Conf) {
-				t.Errorf("attachment %d: plugin %q %s", i, plugin.Type, plugin.Conf)
-			}
+			assert.NotContains(t, plugin.Type, "/", "attachment %d", i)
+			assert.NotEmpty(t, plugin.Type, "attachment %d", i)
+			assert.NotEqual(t, "..", plugin.Type, "attachment %d", i)
+			assert.True(t, json.Valid(plugin.Conf), "attachment %d", i)
 		}
 		for name, value := range a.RuntimeConfig {
 			if !json.Valid(value) {
@@ -49,6 +52,7 @@ func checkPlan(t testing.TB, p *plan.Plan) {
 			families[g.Is4()] = true
 		}
 	}
+
 	if len(p.Attachments) == 0 || len(p.Attachments) > plan.MaxNetworks+1 {
 		t.Errorf("%d attachments", len(p.Attachments))
 	}

@@ -34,7 +34,7 @@ func TestHostLinkReplacesMasterOrBridge(t *testing.T) {
 	} {
 		out, err := onLinks(t, config, "eth1, ens*")
 		if err != nil {
-			t.Fatalf("%s: %v", config, err)
+			t.Fatalf("plan with %s: %v", config, err)
 		}
 		sameJSON(t, config, out.Plan.Attachments[1].Conf.Plugins[0].Conf, want)
 	}

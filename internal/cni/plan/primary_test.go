@@ -33,7 +33,7 @@ func TestOnlyPodsWithOtherNetworksKeepThePrimary(t *testing.T) {
 			NADs: map[plan.NADRef]plan.NAD{{Namespace: "ns", Name: "lan"}: plan.NewNAD(`{"cniVersion":"1.0.0","type":"macvlan"}`, nil)},
 		})
 		if err != nil {
-			t.Fatalf("%s: %v", name, err)
+			t.Fatalf("%s: got the error %v, want none", name, err)
 		}
 		if got, _ := json.Marshal(out.Plan.KeepPrimary); string(got) != tt.want {
 			t.Errorf("%s: keepPrimary is %s, want %s", name, got, tt.want)

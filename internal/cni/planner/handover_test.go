@@ -9,6 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
@@ -68,9 +71,10 @@ func TestAnswerNotKnownYet(t *testing.T) {
 	req := planRequest(webArgs)
 	h := mover{source: source{pods: networks("u1", "")}, err: errors.New("not read yet")}
 	res := Handle(t.Context(), protocol.Request{Verb: protocol.VerbPlan, Plan: &req}, h.open, nil)
-	if res.Error == nil || res.Error.Code != 11 || !strings.Contains(res.Error.Msg, "not read yet") || res.Plan != nil {
-		t.Errorf("answer %+v, error %+v", res, res.Error)
-	}
+	require.NotNil(t, res.Error)
+	assert.Equal(t, 11, res.Error.Code)
+	assert.Contains(t, res.Error.Msg, "not read yet")
+	assert.Nil(t, res.Plan)
 }
 
 func TestHandleHandover(t *testing.T) {

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plugin/delegate"
@@ -77,12 +79,18 @@ func TestUsage(t *testing.T) {
 				Args: c.args, Version: func() string { return "v1.2.3" }, Getenv: func(string) string { return "" },
 				Stdin: strings.NewReader(""), Stdout: &stdout, Stderr: &stderr,
 			})
-			if code != c.code || !strings.Contains(stdout.String(), c.stdout) || !strings.Contains(stderr.String(), c.stderr) ||
-				c.stdout == "" && stdout.Len() > 0 || c.stderr == "" && stderr.Len() > 0 {
-				t.Errorf("exit %d, stdout %q, stderr %q", code, &stdout, &stderr)
+			assert.Equal(t, c.code, code)
+			assert.Contains(t, stdout.String(), c.stdout)
+			assert.Contains(t, stderr.String(), c.stderr)
+			if c.stdout == "" {
+				assert.LessOrEqual(t, stdout.Len(), 0)
+			}
+			if c.stderr == "" {
+				assert.LessOrEqual(t, stderr.Len(), 0)
 			}
 		})
 	}
+
 	// Arguments from a runtime are ignored.
 	var stdout bytes.Buffer
 	code := Main(Process{

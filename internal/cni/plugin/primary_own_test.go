@@ -213,7 +213,7 @@ func TestRepliesOfSidecarProxies(t *testing.T) {
 			_ = proxy.(*net.TCPListener).SetDeadline(time.Now().Add(eventually.Timeout))
 			conn, err := proxy.Accept()
 			if err != nil {
-				t.Fatalf("%s: %v", rule, err)
+				t.Fatalf("with the rule %s: %v", rule, err)
 			}
 			_ = conn.Close()
 		}

@@ -89,7 +89,7 @@ func (tf *trafficFixture) dialFrom(ns *kernel.Netns, source, dest string) (conn 
 	var err error
 	tf.in(ns, func() { conn, err = d.DialContext(tf.t.Context(), "tcp", dest) })
 	if err != nil {
-		tf.t.Fatalf("%v\n%s", err, tf.routing())
+		tf.t.Fatalf("connect: %v\n%s", err, tf.routing())
 	}
 	tf.t.Cleanup(func() { _ = conn.Close() })
 	return conn

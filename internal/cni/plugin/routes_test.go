@@ -46,7 +46,7 @@ func (r *realFixture) hotPlug(a *plannertest.Agent, asked string, failed int) {
 	r.t.Helper()
 	a.Ask(asked)
 	if answer := r.wantOutcome(r.applyCommand(apply.Plug), apply.Done); len(answer.Failed) != failed {
-		r.t.Fatalf("%s: %+v", asked, answer)
+		r.t.Fatalf("networks %s: got %+v, want %d failures", asked, answer, failed)
 	}
 }
 

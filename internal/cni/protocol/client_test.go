@@ -15,6 +15,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
 )
@@ -87,6 +90,7 @@ func TestPlanWithNeeds(t *testing.T) {
 			return Response{Plan: &plan.Plan{PodName: "web"}}
 		})
 	})
+
 	var read []plan.Need
 	p, err := c.Plan(t.Context(), testRequest, func(n plan.Need) plan.File {
 		read = append(read, n)
@@ -98,19 +102,25 @@ func TestPlanWithNeeds(t *testing.T) {
 	if want := []plan.Need{"confDir/a", "path//etc/b", "chain/c"}; !slices.Equal(read, want) {
 		t.Errorf("read %q, want %q", read, want)
 	}
+
 	c.Close()
 	if len(seen) != 3 {
 		t.Fatalf("%d requests, want 3", len(seen))
 	}
 	for i, want := range []string{"cid1-eth0/0", "cid1-eth0/1", "cid1-eth0/2"} {
-		if r := seen[i]; r.RequestID != want || r.Version != 1 || r.Verb != "plan" || string(r.Plan.Conf) != `{"name":"m"}` || r.Plan.Sandbox != testRequest.Sandbox {
-			t.Errorf("request %d is %+v", i, r)
-		}
+		r := seen[i]
+		assert.Equal(t, want, r.RequestID, "request %d", i)
+		assert.Equal(t, 1, r.Version, "request %d", i)
+		assert.Equal(t, "plan", r.Verb, "request %d", i)
+		assert.Equal(t, `{"name":"m"}`, string(r.Plan.Conf), "request %d", i)
+		assert.Equal(t, testRequest.Sandbox, r.Plan.Sandbox, "request %d", i)
 	}
+
 	last := seen[2].Plan.Files
-	if len(last) != 3 || last[2].Need != "chain/c" || string(last[2].Data) != "bytes of chain/c" || string(last[0].Data) != "bytes of confDir/a" {
-		t.Errorf("last request brings %+v", last)
-	}
+	require.Len(t, last, 3)
+	assert.Equal(t, "chain/c", last[2].Need)
+	assert.Equal(t, "bytes of chain/c", string(last[2].Data))
+	assert.Equal(t, "bytes of confDir/a", string(last[0].Data))
 	if len(testRequest.Files) != 0 {
 		t.Error("the caller's request was changed")
 	}
@@ -282,9 +292,10 @@ func TestDialErrors(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			_, err := Dial(t.Context(), c.socket)
 			f, ok := errors.AsType[*cnierr.Error](err)
-			if !ok || f.Code != cnierr.TryLater || f.Error() != "planner at "+c.socket+": connect: "+c.cause.Error() || !errors.Is(err, c.cause) {
-				t.Errorf("error %v", err)
-			}
+			require.True(t, ok, "got the error %v", err)
+			assert.Equal(t, cnierr.TryLater, f.Code)
+			assert.Equal(t, "planner at "+c.socket+": connect: "+c.cause.Error(), f.Error())
+			assert.ErrorIs(t, err, c.cause)
 		})
 	}
 }

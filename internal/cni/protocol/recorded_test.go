@@ -123,6 +123,7 @@ func TestRecordedRequests(t *testing.T) {
 	files := recordedFiles()
 	gone := recordedRequest()
 	gone.Sandbox.Args = "K8S_POD_NAMESPACE=shop;K8S_POD_NAME=gone"
+
 	for name, want := range map[string]struct {
 		id    string
 		req   PlanRequest
@@ -142,9 +143,10 @@ func TestRecordedRequests(t *testing.T) {
 		if err != nil || len(seen) != 1 {
 			t.Fatalf("%s: %d requests, %v", name, len(seen), err)
 		}
+
 		want.req.Files = want.files
 		if d := cmp.Diff(Request{Version: 1, RequestID: want.id, Verb: "plan", Plan: &want.req}, seen[0]); d != "" {
-			t.Errorf("%s: %s", name, d)
+			t.Errorf("%s: request (-want +got):\n%s", name, d)
 		}
 		if all := responses(t, &out); len(all) != 1 || all[0].Version != 1 || all[0].RequestID != want.id {
 			t.Errorf("%s: answered with %+v", name, all)

@@ -57,11 +57,12 @@ func TestRecordedReports(t *testing.T) {
 			t.Fatalf("%s: %d requests, %v", name, len(seen), err)
 		}
 		if d := cmp.Diff(want, seen[0]); d != "" {
-			t.Errorf("%s: %s", name, d)
+			t.Errorf("%s: request (-want +got):\n%s", name, d)
 		}
 		if !bytes.Equal(out.Bytes(), recorded(t, "report.response")) {
 			t.Errorf("%s: answered with %q", name, out.String())
 		}
+
 		var sent Request
 		c := dial(t, func(conn net.Conn) {
 			if Read(conn, &sent) == nil {
@@ -69,7 +70,7 @@ func TestRecordedReports(t *testing.T) {
 			}
 		})
 		if err := c.Report(t.Context(), report); err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("report %s: %v", name, err)
 		}
 		c.Close()
 		if d := cmp.Diff(want, sent); d != "" {

@@ -24,22 +24,23 @@ func TestReadToken(t *testing.T) {
 	}
 	whole := string(b)
 	intent := strings.SplitAfter(whole, "\n")[0]
+
 	for name, c := range map[string]struct {
 		file, boot, token, addr string
 		want                    ipam.TokenState
 	}{
-		"kept":                   {whole, boot, "token-a", "10.2.0.7", ipam.TokenLive},
-		"kept, another address":  {whole, boot, "token-a", "10.2.0.8", ipam.TokenDead},
-		"added":                  {whole, boot, "token-c", "10.4.0.7", ipam.TokenLive},
-		"added, another address": {whole, boot, "token-c", "10.4.0.8", ipam.TokenDead},
-		"unanswered":             {intent, boot, "token-c", "10.4.0.8", ipam.TokenLive},
-		"not yet undone":         {intent, boot, "token-b", "10.3.0.7", ipam.TokenLive},
-		"undone":                 {whole, boot, "token-b", "10.3.0.7", ipam.TokenDead},
-		"rebooted":               {whole, "next-boot", "token-a", "10.2.0.7", ipam.TokenDead},
-		"unknown boot":           {whole, "", "token-a", "10.2.0.7", ipam.TokenLive},
-		"another token":          {whole, boot, "token-d", "10.2.0.7", ipam.TokenAbsent},
-		"no record":              {"", boot, "token-a", "10.2.0.7", ipam.TokenAbsent},
-		"quarantined":            {"x" + whole, boot, "token-a", "10.2.0.7", ipam.TokenLost},
+		"kept":                   {file: whole, boot: boot, token: "token-a", addr: "10.2.0.7", want: ipam.TokenLive},
+		"kept, another address":  {file: whole, boot: boot, token: "token-a", addr: "10.2.0.8", want: ipam.TokenDead},
+		"added":                  {file: whole, boot: boot, token: "token-c", addr: "10.4.0.7", want: ipam.TokenLive},
+		"added, another address": {file: whole, boot: boot, token: "token-c", addr: "10.4.0.8", want: ipam.TokenDead},
+		"unanswered":             {file: intent, boot: boot, token: "token-c", addr: "10.4.0.8", want: ipam.TokenLive},
+		"not yet undone":         {file: intent, boot: boot, token: "token-b", addr: "10.3.0.7", want: ipam.TokenLive},
+		"undone":                 {file: whole, boot: boot, token: "token-b", addr: "10.3.0.7", want: ipam.TokenDead},
+		"rebooted":               {file: whole, boot: "next-boot", token: "token-a", addr: "10.2.0.7", want: ipam.TokenDead},
+		"unknown boot":           {file: whole, token: "token-a", addr: "10.2.0.7", want: ipam.TokenLive},
+		"another token":          {file: whole, boot: boot, token: "token-d", addr: "10.2.0.7", want: ipam.TokenAbsent},
+		"no record":              {boot: boot, token: "token-a", addr: "10.2.0.7", want: ipam.TokenAbsent},
+		"quarantined":            {file: "x" + whole, boot: boot, token: "token-a", addr: "10.2.0.7", want: ipam.TokenLost},
 	} {
 		t.Run(name, func(t *testing.T) {
 			store, err := journal.Open(filepath.Join(t.TempDir(), "state", "attachments"), record.Kind)
@@ -50,6 +51,7 @@ func TestReadToken(t *testing.T) {
 			if err := os.WriteFile(store.Path(key), []byte(c.file), 0o600); err != nil {
 				t.Fatal(err)
 			}
+
 			addr := netip.MustParseAddr(c.addr)
 			if _, err := record.ReadToken(store, key, c.boot, c.token, addr); (err != nil) != (c.want == ipam.TokenLost) {
 				t.Errorf("before locking: %v", err)

@@ -130,20 +130,23 @@ func TestEditDefaultRoutes(t *testing.T) {
 		gateways         []string
 		eth0, net1, net2 string
 	}{
-		{"none", nil, eth0, net1, `{"cniVersion":"1.0.0"}`},
+		{name: "none", eth0: eth0, net1: net1, net2: `{"cniVersion":"1.0.0"}`},
 		{
-			"v4",
-			[]string{"10.2.0.1"},
-			`{"cniVersion":"0.4.0","ips":[{"version":"4","address":"10.1.0.2/24","gateway":"10.1.0.1"}],"routes":[{"dst":"::/0","gw":"fd01::1"},{"dst":"10.9.0.0/16"},{"dst":"0.0.0.0/8"},{"dst":"0.0.0.0/0","gw":"10.1.0.9","table":100}],"dns":{}}`,
-			`{"cniVersion":"1.0.0","routes":[{"dst":"::/0"},{"dst":"0.0.0.0/0","gw":"10.2.0.1"}]}`, `{"cniVersion":"1.0.0"}`,
+			name:     "v4",
+			gateways: []string{"10.2.0.1"},
+			eth0:     `{"cniVersion":"0.4.0","ips":[{"version":"4","address":"10.1.0.2/24","gateway":"10.1.0.1"}],"routes":[{"dst":"::/0","gw":"fd01::1"},{"dst":"10.9.0.0/16"},{"dst":"0.0.0.0/8"},{"dst":"0.0.0.0/0","gw":"10.1.0.9","table":100}],"dns":{}}`,
+			net1:     `{"cniVersion":"1.0.0","routes":[{"dst":"::/0"},{"dst":"0.0.0.0/0","gw":"10.2.0.1"}]}`,
+			net2:     `{"cniVersion":"1.0.0"}`,
 		},
 		{
-			"both",
-			[]string{"10.2.0.1", "fd02::1"},
-			`{"cniVersion":"0.4.0","ips":[{"version":"4","address":"10.1.0.2/24","gateway":"10.1.0.1"}],"routes":[{"dst":"10.9.0.0/16"},{"dst":"0.0.0.0/8"},{"dst":"0.0.0.0/0","gw":"10.1.0.9","table":100}],"dns":{}}`,
-			`{"cniVersion":"1.0.0","routes":[{"dst":"0.0.0.0/0","gw":"10.2.0.1"},{"dst":"::/0","gw":"fd02::1"}]}`, `{"cniVersion":"1.0.0"}`,
+			name:     "both",
+			gateways: []string{"10.2.0.1", "fd02::1"},
+			eth0:     `{"cniVersion":"0.4.0","ips":[{"version":"4","address":"10.1.0.2/24","gateway":"10.1.0.1"}],"routes":[{"dst":"10.9.0.0/16"},{"dst":"0.0.0.0/8"},{"dst":"0.0.0.0/0","gw":"10.1.0.9","table":100}],"dns":{}}`,
+			net1:     `{"cniVersion":"1.0.0","routes":[{"dst":"0.0.0.0/0","gw":"10.2.0.1"},{"dst":"::/0","gw":"fd02::1"}]}`,
+			net2:     `{"cniVersion":"1.0.0"}`,
 		},
 	}
+
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			var rs []*results.Result
@@ -159,8 +162,10 @@ func TestEditDefaultRoutes(t *testing.T) {
 			for _, gw := range test.gateways {
 				p.Attachments[1].Gateways = append(p.Attachments[1].Gateways, netip.MustParseAddr(gw))
 			}
+
 			results.EditDefaultRoutes(rs, p)
 			results.EditDefaultRoutes(rs, p) // idempotent
+
 			for i, want := range []string{test.eth0, test.net1, test.net2} {
 				got, err := rs[i].Encode(rs[i].Version)
 				if err != nil {

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
@@ -37,7 +39,7 @@ func TestShortForm(t *testing.T) {
 	} {
 		got, _, err := selection.Parse(text)
 		if err != nil {
-			t.Errorf("%q: %v", text, err)
+			t.Errorf("parse %q: %v", text, err)
 		}
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Errorf("%q (-want +got):\n%s", text, diff)
@@ -207,7 +209,7 @@ func TestHardwareAddressForms(t *testing.T) {
 	for _, mac := range []string{"02:AB:cd:00:00:01", "02-ab-cd-00-00-01", "02ab.cd00.0001", "02abcd000001"} {
 		elements, _, err := selection.Parse(`[{"name":"a","mac":"` + mac + `"}]`)
 		if err != nil || elements[0].MAC != mac {
-			t.Errorf("%s: %v", mac, err)
+			t.Errorf("parse %s: got the error %v, want the address unchanged", mac, err)
 		}
 	}
 }
@@ -231,10 +233,10 @@ func TestFormsAgree(t *testing.T) {
 		one, _, err1 := selection.Parse(short)
 		other, _, err2 := selection.Parse(string(b))
 		if (err1 == nil) != (err2 == nil) {
-			t.Fatalf("%s: %v; %s: %v", short, err1, b, err2)
+			t.Fatalf("%s gives the error %v, but %s gives %v; want both to fail or neither", short, err1, b, err2)
 		}
 		if !reflect.DeepEqual(one, other) {
-			t.Fatalf("%s: %+v; %s: %+v", short, one, b, other)
+			t.Fatalf("%s gives %+v, but %s gives %+v; want the same", short, one, b, other)
 		}
 	})
 }
@@ -249,6 +251,7 @@ func FuzzParse(f *testing.F) {
 	} {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, s string) {
 		elements, _, err := selection.Parse(s)
 		if err != nil {
@@ -262,15 +265,23 @@ func FuzzParse(f *testing.F) {
 			}
 			return
 		}
+
 		for i, e := range elements {
-			if e.Index != i || selection.ObjectName(e.Name) != nil || e.Namespace != "" && selection.Namespace(e.Namespace) != nil ||
-				e.Interface != "" && selection.InterfaceName(e.Interface) != nil || e.CNIArgs != nil && !json.Valid(e.CNIArgs) {
-				t.Errorf("accepted %+v", e)
+			assert.Equal(t, i, e.Index)
+			assert.NoError(t, selection.ObjectName(e.Name))
+			if e.Namespace != "" {
+				assert.NoError(t, selection.Namespace(e.Namespace))
+			}
+			if e.Interface != "" {
+				assert.NoError(t, selection.InterfaceName(e.Interface))
+			}
+			if e.CNIArgs != nil {
+				assert.True(t, json.Valid(e.CNIArgs), "json.Valid(e.CNIArgs)")
 			}
 			for _, p := range e.PortMappings {
-				if p.HostPort == 0 || p.ContainerPort == 0 || p.Protocol != "tcp" && p.Protocol != "udp" && p.Protocol != "sctp" {
-					t.Errorf("accepted %+v", p)
-				}
+				assert.NotZero(t, p.HostPort)
+				assert.NotZero(t, p.ContainerPort)
+				assert.Contains(t, []string{"tcp", "udp", "sctp"}, p.Protocol)
 			}
 			for _, text := range append(e.IPs, e.MAC, e.InfinibandGUID) {
 				if strings.ContainsAny(text, ";=, ") {
@@ -299,7 +310,7 @@ func TestInvalidUnicode(t *testing.T) {
 	}
 	for _, annotation := range []string{`[{"name":"a","interface":"\ud83d\ude00"}]`, `[{"name":"a","deviceID":"\\ud800 \ufffd"}]`} {
 		if _, _, err := selection.Parse(annotation); err != nil {
-			t.Errorf("%s: %v", annotation, err)
+			t.Errorf("parse %s: %v", annotation, err)
 		}
 	}
 }
@@ -307,7 +318,8 @@ func TestInvalidUnicode(t *testing.T) {
 // Duplicate cni-args keys are detected after unescaping.
 func TestRepeatedCNIArgs(t *testing.T) {
 	_, warnings, err := selection.Parse(`[{"name":"a","cni-args":{"k":1,"x":{"k":1,"k":2},"\u006b":2,"k":3}}]`)
-	if err != nil || len(warnings) != 1 || warnings[0].Field != "[0].cni-args.k" || !strings.Contains(warnings[0].Text, "duplicate key") {
-		t.Errorf("%v, %v", warnings, err)
-	}
+	require.NoError(t, err)
+	require.Len(t, warnings, 1)
+	assert.Equal(t, "[0].cni-args.k", warnings[0].Field)
+	assert.Contains(t, warnings[0].Text, "duplicate key")
 }

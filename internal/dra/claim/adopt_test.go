@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	resourceapi "k8s.io/api/resource/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -42,12 +44,15 @@ func TestAdopt(t *testing.T) {
 	r.api.set(func() { delete(r.api.pods, "uid-p4") }) // of another node
 	r.hw.vlan[vfName(0)] = 7
 	r.hw.pod[vfName(0)] = "uid-c1" // it runs
+
 	setups := r.hw.count("setup")
 	r.start(t)
+
 	rows := r.rows.OfPod("uid-p1")
-	if len(rows) != 1 || rows[0].Pool != "sriov-pool" || rows[0].Config.VLAN != 7 || rows[0].Manager != device.SRIOV {
-		t.Errorf("rows: %+v", rows)
-	}
+	require.Len(t, rows, 1)
+	assert.Equal(t, "sriov-pool", rows[0].Pool)
+	assert.Equal(t, 7, rows[0].Config.VLAN)
+	assert.Equal(t, device.SRIOV, rows[0].Manager)
 	if r.hw.count("setup") != setups {
 		t.Error("Setup ran on a device that is in a pod")
 	}
@@ -57,6 +62,7 @@ func TestAdopt(t *testing.T) {
 	if text := r.api.texts(); !strings.Contains(text, "ResourceClaim c3: NotRecovered") {
 		t.Errorf("events: %s", text)
 	}
+
 	if err := r.unprepare(t, good); err != nil || len(r.hw.pod) != 0 || len(r.hw.vlans()) != 0 {
 		t.Errorf("%v, pods %v, VLANs %v", err, r.hw.pod, r.hw.vlans())
 	}
@@ -81,7 +87,7 @@ func TestDisabledManager(t *testing.T) {
 	}
 	var dump bytes.Buffer
 	if err := r.rows.Dump(&dump); err != nil || !strings.Contains(dump.String(), `{"Name":"x"}`) && !strings.Contains(dump.String(), `"Name": "x"`) {
-		t.Errorf("%v: %s", err, dump.String())
+		t.Errorf("got the error %v and this dump, want the device x in it: %s", err, dump.String())
 	}
 }
 

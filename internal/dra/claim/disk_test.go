@@ -27,7 +27,7 @@ func unlogged(t *testing.T) (here bool) {
 	}
 	out, err := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$").CombinedOutput()
 	if err != nil {
-		t.Errorf("%v:\n%s", err, out)
+		t.Errorf("the helper process failed: %v:\n%s", err, out)
 	}
 	return false
 }

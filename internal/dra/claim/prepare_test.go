@@ -16,6 +16,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	resourceapi "k8s.io/api/resource/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -38,7 +40,7 @@ func (r *rig) prepare(t testing.TB, claims ...*resourceapi.ResourceClaim) map[ty
 	}
 	results, err := r.plugin.PrepareResourceClaims(t.Context(), fresh)
 	if err != nil || len(results) != len(claims) {
-		t.Fatalf("%v, %v", results, err)
+		t.Fatalf("prepare: got %v, %v; want %d results", results, err, len(claims))
 	}
 	return results
 }
@@ -58,7 +60,7 @@ func (r *rig) unprepare(t testing.TB, c *resourceapi.ResourceClaim) error {
 		{UID: c.UID, NamespacedName: types.NamespacedName{Namespace: c.Namespace, Name: c.Name}},
 	})
 	if err != nil || len(results) != 1 {
-		t.Fatalf("%v, %v", results, err)
+		t.Fatalf("unprepare: got %v, %v; want one result", results, err)
 	}
 	return results[c.UID]
 }
@@ -123,9 +125,11 @@ func TestPrepareAsSpecified(t *testing.T) {
 	}
 
 	rows := r.rows.OfPod("uid-p1")
-	if len(rows) != 1 || rows[0].Pool != "sriov-pool" || rows[0].ClaimUID != claim.UID || rows[0].Claim.String() != "default/c1" || rows[0].Config.VLAN != 1001 {
-		t.Errorf("rows: %+v", rows)
-	}
+	require.Len(t, rows, 1)
+	assert.Equal(t, "sriov-pool", rows[0].Pool)
+	assert.Equal(t, claim.UID, rows[0].ClaimUID)
+	assert.Equal(t, "default/c1", rows[0].Claim.String())
+	assert.Equal(t, 1001, rows[0].Config.VLAN)
 
 	// A repeated call changes nothing.
 	calls, writes := r.hw.count("setup")+r.hw.count("inspect"), r.api.writes
@@ -169,9 +173,8 @@ func TestPrepareRollsBack(t *testing.T) {
 		claim := newClaim("c1", "p1", map[string]string{"net0": `{"vlan":5}`, "net1": `{"vlan":6}`}, 0, 1)
 		r.api.add(claim)
 		err := r.prepare(t, claim)[claim.UID].Err
-		if err == nil || !strings.Contains(err.Error(), "request net1: device "+vfName(1)) || !strings.Contains(err.Error(), "PF says no") {
-			t.Fatalf("%s: %v", call, err)
-		}
+		require.ErrorContains(t, err, "request net1: device "+vfName(1), call)
+		require.ErrorContains(t, err, "PF says no", call)
 		r.clean(t)
 		if len(r.api.devices(claim)) != 0 || !strings.Contains(r.api.texts(), "Pod p1: PrepareFailed") {
 			t.Errorf("%s: status %v, events %s", call, r.api.devices(claim), r.api.texts())
@@ -321,6 +324,7 @@ func TestPrepareWithoutStatus(t *testing.T) {
 	noEntries := apierrors.NewInvalid(schema.GroupKind{Group: "resource.k8s.io", Kind: "ResourceClaim"}, "c1",
 		field.ErrorList{field.Forbidden(field.NewPath("status", "devices"), `changing status.devices requires resource="resourceclaims/driver"`)})
 	const hint = "since Kubernetes 1.36 a driver needs the verbs associated-node:update and :patch on resourceclaims/driver"
+
 	for name, set := range map[string]func(*cluster){
 		"403":  func(a *cluster) { a.err = forbidden },
 		"422":  func(a *cluster) { a.err = noEntries },
@@ -332,6 +336,7 @@ func TestPrepareWithoutStatus(t *testing.T) {
 				claim := basicClaim()
 				r.api.add(claim)
 				r.api.set(func() { set(r.api) })
+
 				start := time.Now()
 				r.mustPrepare(t, claim)
 				if took := time.Since(start); took > statusTimeout {
@@ -343,9 +348,10 @@ func TestPrepareWithoutStatus(t *testing.T) {
 				if !strings.Contains(r.api.texts(), "ResourceClaim c1: StatusNotWritten") {
 					t.Errorf("events: %s", r.api.texts())
 				}
-				if hinted := strings.Contains(r.api.texts(), hint); hinted != (name != "hang") {
-					t.Errorf("RBAC hint present: %t, in %s", hinted, r.api.texts())
+				if hinted := strings.Contains(r.api.texts(), hint); hinted != (name == "422") {
+					t.Errorf("got the events %s, want the RBAC hint only for a 422, since admission can cause a 403", r.api.texts())
 				}
+
 				go r.Run(t.Context())
 				wait(time.Minute)
 				r.api.set(func() { r.api.err, r.api.hang = nil, false })
@@ -479,7 +485,7 @@ func TestAdminAccessHasNoRow(t *testing.T) {
 	claim.Status.Allocation.Devices.Results[0].AdminAccess = new(true)
 	r.api.add(claim)
 	if result := r.prepare(t, claim)[claim.UID]; result.Err != nil || len(result.Devices) != 1 {
-		t.Fatalf("%+v", result)
+		t.Fatalf("got the result %+v, want one device and no error", result)
 	}
 	r.clean(t)
 	if r.api.writes != 0 {
@@ -501,7 +507,7 @@ func TestReadEntryOfOthers(t *testing.T) { // 1.6
 		}
 		got, err := readEntry(e)
 		if got.Manager != string(want) || (err == nil) != (want != "") {
-			t.Errorf("%s: %q, %v", data, got.Manager, err)
+			t.Errorf("%s: got the manager %q, %v; want %q", data, got.Manager, err, want)
 		}
 	}
 }
@@ -513,8 +519,9 @@ func FuzzReadEntry(f *testing.F) {
 		e := resourceapi.AllocatedDeviceStatus{Device: "d", Data: rawExtension(string(data))}
 		stored, err := readEntry(e)
 		manager, dev := stored.Manager, stored.Dev
-		if err == nil && (manager == "" || !json.Valid(dev)) {
-			t.Errorf("%q, %q", manager, dev)
+		if err == nil {
+			assert.NotEmpty(t, manager)
+			assert.True(t, json.Valid(dev), "json.Valid(dev)")
 		}
 	})
 }

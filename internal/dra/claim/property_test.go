@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/require"
 	resourceapi "k8s.io/api/resource/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"pgregory.net/rapid"
@@ -63,6 +64,7 @@ func TestRandomClaimOperations(t *testing.T) {
 			m.claims = append(m.claims, c)
 			r.api.add(c)
 		}
+
 		boots := 0
 		rt.Repeat(map[string]func(*rapid.T){
 			"prepare": func(rt *rapid.T) {
@@ -112,6 +114,7 @@ func TestRandomClaimOperations(t *testing.T) {
 			"outage": func(*rapid.T) { r.api.err = errors.New("unavailable") },
 			"":       func(rt *rapid.T) { m.check(rt, r, before) },
 		})
+
 		clear(r.hw.fault)
 		r.api.err = nil
 		for _, c := range m.claims {
@@ -119,15 +122,18 @@ func TestRandomClaimOperations(t *testing.T) {
 				rt.Fatal(err)
 			}
 		}
+
 		if diff := cmp.Diff(before, r.hw.vlan); diff != "" {
 			rt.Fatalf("the host changed: %s", diff)
 		}
 		if rows := r.rows.Allocations(); len(rows) > 0 {
 			rt.Fatalf("rows are left: %v", rows)
 		}
-		if keys, err := r.records.Keys(); err != nil || len(keys) > 0 || len(r.reservations.byClaim) > 0 || len(r.reservations.notReady) > 0 {
-			rt.Fatalf("records %v, %v, book %v, %v", keys, err, r.reservations.byClaim, r.reservations.notReady)
+		if keys, err := r.records.Keys(); err != nil || len(keys) > 0 {
+			rt.Fatalf("got the records %v and the error %v, want neither", keys, err)
 		}
+		require.Empty(rt, r.reservations.byClaim)
+		require.Empty(rt, r.reservations.notReady)
 	})
 }
 

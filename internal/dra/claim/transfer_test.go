@@ -42,6 +42,7 @@ func TestPassOn(t *testing.T) {
 	if _, err := w.handover.Attach(t.Context(), handover.Sandbox{PodUID: string(first), ID: "s1", Namespace: "/run/netns/s1"}); err != nil {
 		t.Fatal(err)
 	}
+
 	pass := func() {
 		t.Helper()
 		w.PassOn(nameOfClaim(c), c.UID, first, "uid-p2")
@@ -54,6 +55,7 @@ func TestPassOn(t *testing.T) {
 			t.Fatalf("reserved for %v: rows of the first pod: %v", pods, rows)
 		}
 	}
+
 	w.api.share(c, "p2")
 	pass()
 	pass()
@@ -61,6 +63,7 @@ func TestPassOn(t *testing.T) {
 	if rows := w.rows.OfPod("uid-p2"); len(rows) != 1 || len(w.rows.Allocations()) != 1 {
 		t.Fatalf("rows: %v", w.rows.Allocations())
 	}
+
 	w.kernel.AddNamespace("/run/netns/s2")
 	if _, err := w.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-p2", ID: "s2", Namespace: "/run/netns/s2"}); err != nil {
 		t.Fatal(err)
@@ -69,8 +72,9 @@ func TestPassOn(t *testing.T) {
 		t.Error(err)
 	}
 	if vf, err := w.kernel.VF(pf, 0); err != nil || vf.VLAN != 1001 {
-		t.Errorf("%+v, %v", vf, err)
+		t.Errorf("VF() = %+v, %v; want VLAN 1001", vf, err)
 	}
+
 	if err := w.unprepare(t, c); err != nil {
 		t.Fatal(err)
 	}

@@ -17,6 +17,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/weftnet/weft/api/v2alpha1"
@@ -187,9 +189,9 @@ func TestAttachDetach(t *testing.T) {
 	given, err := r.h.Attach(t.Context(), s)
 	must(t, err)
 	r.is("interfaces", r.names(ns), []string{"sriov0", "ens1f0v1"})
-	if len(given) != 2 || given[0].IfName != "sriov0" && given[1].IfName != "sriov0" || given[0].PCI == "" {
-		t.Errorf("given are %v", given)
-	}
+	require.Len(t, given, 2)
+	assert.Contains(t, []string{given[0].IfName, given[1].IfName}, "sriov0")
+	assert.NotEmpty(t, given[0].PCI)
 	moves := r.kernel.Count("Move")
 	again, err := r.h.Attach(t.Context(), s)
 	must(t, err)

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/weftnet/weft/api/v2alpha1"
@@ -121,9 +123,10 @@ func TestVFs(t *testing.T) {
 		given, err := r.h.Attach(t.Context(), sandboxAt(end, path))
 		check(t, err)
 		there := r.links(t, path)
-		if len(given) != 2 || len(there) != 2 || !there["net0"].Up || !there["net1"].Up {
-			t.Errorf("the pod has %+v, given are %+v", there, given)
-		}
+		assert.Len(t, given, 2)
+		require.Len(t, there, 2)
+		assert.True(t, there["net0"].Up, `there["net0"].Up`)
+		assert.True(t, there["net1"].Up, `there["net1"].Up`)
 		if end == "gone" {
 			r.destroyNetns(t, path, addrs)
 		}

@@ -55,7 +55,7 @@ func TestFile(t *testing.T) {
 			b, err := os.ReadFile(path)
 			info, _ := os.Lstat(path)
 			if err != nil || string(b) != "new" || info.Mode() != 0o755 {
-				t.Errorf("%q, %v, %v", b, info.Mode(), err)
+				t.Errorf("got %q with the mode %v, %v; want the new content with 0755", b, info.Mode(), err)
 			}
 			if old, err := os.ReadFile(path + ".target"); err == nil && string(old) != "old" {
 				t.Errorf("the link was followed: %q", old)

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/stretchr/testify/require"
 )
 
 // A non-regular file is quarantined and reported, and the key stays usable.
@@ -40,26 +42,31 @@ func TestNotAFile(t *testing.T) {
 				must(t, put(s.Path("k")))
 				before, err := os.Lstat(s.Path("k"))
 				must(t, err)
+
 				_, err = s.Read("k")
 				if corrupt, ok := errors.AsType[*CorruptError](err); !ok || corrupt.Path != s.Path("k") || !strings.Contains(err.Error(), kind) {
 					t.Errorf("reading: %v", err)
 				}
+
 				r, err := get(s)
 				corrupt, ok := errors.AsType[*CorruptError](err)
-				if !ok || r == nil || !r.State().Empty || !strings.Contains(err.Error(), kind) {
-					t.Fatalf("got %v, %v", r, err)
-				}
+				require.True(t, ok, "got the error %v", err)
+				require.NotNil(t, r)
+				require.True(t, r.State().Empty, "r.State().Empty")
+				require.ErrorContains(t, err, kind)
 				kept, err := os.Lstat(corrupt.Path)
 				if err != nil || !os.SameFile(before, kept) || filepath.Dir(corrupt.Path) != s.QuarantineDir() {
-					t.Errorf("%s: %v", corrupt.Path, err)
+					t.Errorf("stat %s: %v; want the original file in the quarantine", corrupt.Path, err)
 				}
 				if why, err := os.ReadFile(corrupt.Path + reasonSuffix); err != nil || string(why) != corrupt.Reason+"\n" {
 					t.Errorf("reason is %q, %v", why, err)
 				}
+
 				in := testIntent("k")
 				must(t, r.Begin(in))
 				wantState(t, s, "k", State{Intents: []Intent{in}})
 				must(t, r.Close())
+
 				must(t, s.PruneQuarantine(time.Now().Add(2*quarantineAge)))
 				if _, err := os.Lstat(corrupt.Path); (err == nil) != kept.IsDir() {
 					t.Errorf("want the entry pruned unless it is a non-empty directory: %v", err)

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 )
 
@@ -186,9 +188,10 @@ func TestLastStarts(t *testing.T) {
 		{Phase: Done},
 		{Phase: Done, Item: 2},
 	}}.LastStarts()
-	if len(got) != 2 || got[0].Group != 2 || got[0].Start != 5 || got[1].Group != 3 {
-		t.Errorf("got %+v", got)
-	}
+	require.Len(t, got, 2)
+	assert.Equal(t, 2, got[0].Group)
+	assert.Equal(t, 5, got[0].Start)
+	assert.Equal(t, 3, got[1].Group)
 }
 
 // No byte of a record can change unnoticed, except by tearing its last line.

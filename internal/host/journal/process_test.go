@@ -272,7 +272,7 @@ func TestFullDisk(t *testing.T) {
 		out, err = cmd.CombinedOutput()
 	}
 	if err != nil || !strings.HasSuffix(string(out), "full, then fine\n") {
-		t.Errorf("%v: %s", err, out)
+		t.Errorf("the helper ended with %v and %q, want it to recover from the full disk", err, out)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+	"github.com/stretchr/testify/assert"
 )
 
 // testdata/journal/v1 was recorded by version 1. Never regenerate it.
@@ -91,8 +92,10 @@ func TestRecordsOfVersion1(t *testing.T) {
 				t.Error(diff)
 			}
 			for i, p := range got.Phases {
-				if p.Time.Before(began) || p.Time.After(began.Add(time.Second)) || i > 0 && !p.Time.After(got.Phases[i-1].Time) {
-					t.Errorf("phase %d has time %v", i, p.Time)
+				assert.False(t, p.Time.Before(began), "phase %d at %v", i, p.Time)
+				assert.False(t, p.Time.After(began.Add(time.Second)), "phase %d at %v", i, p.Time)
+				if i > 0 {
+					assert.True(t, p.Time.After(got.Phases[i-1].Time), "phase %d at %v", i, p.Time)
 				}
 			}
 			wantBody(t, got, key)

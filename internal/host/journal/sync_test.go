@@ -36,12 +36,14 @@ func TestIntentsAreSyncedAndPhasesAreNot(t *testing.T) {
 	if out, err := exec.CommandContext(t.Context(), strace, "true").CombinedOutput(); err != nil {
 		t.Skipf("strace cannot trace: %v: %s", err, out)
 	}
+
 	log := filepath.Join(t.TempDir(), "calls")
 	cmd := exec.CommandContext(t.Context(), strace, "-f", "-y", "-o", log, "--trace=write,fsync", os.Args[0], newStore(t).dir)
 	cmd.Env = append(os.Environ(), helperEnv+"=sync")
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("trace the helper: %v: %s", err, out)
 	}
+
 	calls, err := os.ReadFile(log)
 	must(t, err)
 	var got []string

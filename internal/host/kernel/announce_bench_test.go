@@ -24,9 +24,10 @@ func BenchmarkAnnounce(b *testing.B) {
 		cmd.Stdin = strings.NewReader(`{"cniVersion":"1.0.0","name":"n","type":"bridge","bridge":"segment",
 			"ipam":{"type":"static","addresses":[{"address":"10.0.0.7/24"},{"address":"fd00::7/64"}]}}`)
 		if out, err := cmd.CombinedOutput(); err != nil {
-			b.Fatalf("%s: %v: %s", command, err, out)
+			b.Fatalf("run %s: %v: %s", command, err, out)
 		}
 	}
+
 	var adding, announcing time.Duration
 	late := 0
 	for b.Loop() {
@@ -45,6 +46,7 @@ func BenchmarkAnnounce(b *testing.B) {
 		adding, announcing = adding+added.Sub(start), announcing+time.Since(added)
 		bridge("DEL")
 	}
+
 	b.ReportMetric(100*float64(late)/float64(b.N), "%late")
 	b.ReportMetric(100*announcing.Seconds()/adding.Seconds(), "%ADD")
 }

@@ -140,7 +140,7 @@ func TestTentativeAddressIsAnnouncedOnceValid(t *testing.T) {
 			s := newSegment(t)
 			set := exec.Command("nsenter", "--net="+s.pod.Path(), "sh", "-c", "echo "+notify+" > /proc/sys/net/ipv6/conf/net1/ndisc_notify")
 			if out, err := set.CombinedOutput(); err != nil {
-				t.Fatalf("%v: %s", err, out)
+				t.Fatalf("configure the link: %v: %s", err, out)
 			}
 			s.ip(s.pod, "link set net1 up")
 			s.reuse("10.0.0.7/24")
@@ -166,7 +166,7 @@ func TestNothingToAnnounceIsNoError(t *testing.T) {
 	s.reuse("10.0.0.7/24")
 	for _, name := range []string{"net1", "lo", "missing"} {
 		if err := s.pod.Announce(name); err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("Announce(%s) = %v, want no error", name, err)
 		}
 	}
 }

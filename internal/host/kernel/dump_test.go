@@ -22,13 +22,14 @@ func TestDump(t *testing.T) {
 		want         error
 		asked        int
 	}{
-		{"at once", 0, nil, nil, 1},
-		{"the third time", 2, nil, nil, 3},
-		{"the last time", maxDumps - 1, nil, nil, maxDumps},
-		{"never", maxDumps, nil, netlink.ErrDumpInterrupted, maxDumps},
-		{"another error", 0, other, other, 1},
-		{"another error after an interruption", 1, other, other, 2},
+		{name: "at once", interruption: 0, asked: 1},
+		{name: "the third time", interruption: 2, asked: 3},
+		{name: "the last time", interruption: maxDumps - 1, asked: maxDumps},
+		{name: "never", interruption: maxDumps, want: netlink.ErrDumpInterrupted, asked: maxDumps},
+		{name: "another error", interruption: 0, last: other, want: other, asked: 1},
+		{name: "another error after an interruption", interruption: 1, last: other, want: other, asked: 2},
 	}
+
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			asked := 0

@@ -4,11 +4,12 @@
 package kernel_test
 
 import (
-	"bytes"
 	"encoding/binary"
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
@@ -30,7 +31,7 @@ func TestOfDevices(t *testing.T) {
 		{nil, false},
 	} {
 		if got := kernel.OfDevices(test.event); got != test.want {
-			t.Errorf("%q: %t", test.event, got)
+			t.Errorf("OfDevices(%q) = %t, want %t", test.event, got, test.want)
 		}
 	}
 }
@@ -41,9 +42,8 @@ func FuzzUevent(f *testing.F) {
 	f.Add([]byte("SUBSYSTEM=pci"))
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, event []byte) {
-		if kernel.OfDevices(event) && !bytes.Contains(event, []byte("SUBSYSTEM=net")) && !bytes.Contains(event, []byte("SUBSYSTEM=pci")) &&
-			!bytes.Contains(event, []byte("SUBSYSTEM=infiniband")) {
-			t.Errorf("%q", event)
+		if kernel.OfDevices(event) {
+			assert.Regexp(t, "SUBSYSTEM=(net|pci|infiniband)", string(event))
 		}
 	})
 }
@@ -81,10 +81,12 @@ func TestParseVFs(t *testing.T) {
 			}
 			return map[bool]string{true: "true", false: "false"}[*b]
 		}
-		if len(all) != 1 || all[0].ID != 3 || all[0].VLAN != 100 || all[0].QoS != 5 || all[0].MAC.String() != "02:00:00:00:00:01" ||
-			say(all[0].Spoof)+" "+say(all[0].Trust) != test.want {
-			t.Errorf("%d %d: %+v", test.spoof, test.trust, all)
-		}
+		require.Len(t, all, 1, test)
+		assert.Equal(t, 3, all[0].ID, test)
+		assert.Equal(t, 100, all[0].VLAN, test)
+		assert.Equal(t, 5, all[0].QoS, test)
+		assert.Equal(t, "02:00:00:00:00:01", all[0].MAC.String(), test)
+		assert.Equal(t, test.want, say(all[0].Spoof)+" "+say(all[0].Trust), test)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"golang.org/x/sys/unix"
 
 	"github.com/weftnet/weft/internal/host/kernel"
@@ -29,9 +30,10 @@ func TestLinks(t *testing.T) {
 	}
 	at := slices.IndexFunc(links, func(l kernel.Link) bool { return l.Name == "net1" })
 	l := links[at]
-	if !l.Up || l.Kind != "veth" || l.MTU != 1500 || len(l.MAC) != 6 {
-		t.Errorf("got %+v", l)
-	}
+	assert.True(t, l.Up, "l.Up")
+	assert.Equal(t, "veth", l.Kind)
+	assert.Equal(t, 1500, l.MTU)
+	assert.Len(t, l.MAC, 6)
 	for _, want := range []string{"10.2.0.2/24", "fd02::2/64"} {
 		if !slices.Contains(l.Addrs, netip.MustParsePrefix(want)) {
 			t.Errorf("%s is missing in %v", want, l.Addrs)

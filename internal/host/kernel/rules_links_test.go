@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
@@ -52,6 +54,7 @@ func moveRules() []rule {
 			must(t, err)
 			b.addAddr(t, host, l.Name, "10.9.0.1/24")
 			b.addAddr(t, host, l.Name, "fd09::1/64")
+
 			moved, err := b.Move(host, l.Index, pod, fakePod)
 			must(t, err)
 			before.Name, before.Up, before.Addrs = fakePod, false, nil
@@ -138,7 +141,7 @@ func moveRules() []rule {
 			_, restore := b.Restore(pod, none, kernel.LinkState{Name: fakePod})
 			for i, err := range []error{move, byIndex, byName, byPCI, restore, b.SetUp(pod, none, true), b.Rename(pod, none, "x"), b.Remove(pod, none)} {
 				if !errors.Is(err, kernel.ErrNoLink) {
-					t.Errorf("%d: %v", i, err)
+					t.Errorf("call %d: got the error %v, want ErrNoLink", i, err)
 				}
 			}
 		}},
@@ -150,7 +153,7 @@ func moveRules() []rule {
 			for _, alt := range []string{"short", "an-alternative-name-is-longer"} {
 				found, err := b.Link(host, alt)
 				if err != nil || found.Index != l.Index {
-					t.Errorf("%s: %+v, %v", alt, found, err)
+					t.Errorf("the name %s finds %+v, %v; want the index %d", alt, found, err, l.Index)
 				}
 			}
 		}},
@@ -264,7 +267,7 @@ func namespaceRules() []rule {
 			first, second := b.namespace(t), b.namespace(t)
 			for _, ns := range []kernel.Namespace{first, second} {
 				if id, err := b.NamespaceID(ns.Path); err != nil || id != ns.ID || id == 0 {
-					t.Errorf("%+v: %d, %v", ns, id, err)
+					t.Errorf("NamespaceID of %+v = %d, %v; want its ID, which is not 0", ns, id, err)
 				}
 			}
 			if first.ID == second.ID {
@@ -274,6 +277,7 @@ func namespaceRules() []rule {
 			if _, err := b.Links(wrong); !errors.Is(err, fs.ErrNotExist) {
 				t.Errorf("different namespace at the same path: %v", err)
 			}
+
 			b.destroy(t, first)
 			if _, err := b.NamespaceID(first.Path); !errors.Is(err, fs.ErrNotExist) {
 				t.Errorf("deleted namespace: %v", err)
@@ -319,6 +323,7 @@ func namespaceRules() []rule {
 				_, err := b.Move(host, linkOf(t, b, host, addrs[i]).Index, ns, fakePod)
 				must(t, err)
 			}
+
 			b.destroy(t, first)
 			if l := linkOf(t, b, host, addrs[0]); l.Name != fakePod {
 				t.Errorf("the first is %+v", l)
@@ -348,9 +353,12 @@ func namespaceRules() []rule {
 			pod := b.namespace(t)
 			d, err := b.AddDummy(pod, "dummy0")
 			must(t, err)
-			if d.Name != "dummy0" || d.Kind != "dummy" || d.Up || d.PCI != "" || d.MTU != 1500 {
-				t.Errorf("created %+v", d)
-			}
+			assert.Equal(t, "dummy0", d.Name)
+			assert.Equal(t, "dummy", d.Kind)
+			assert.False(t, d.Up, "d.Up")
+			assert.Empty(t, d.PCI)
+			assert.Equal(t, 1500, d.MTU)
+
 			b.addAltName(t, pod, "dummy0", "an-alt")
 			for _, name := range []string{"dummy0", "an-alt"} {
 				if _, err := b.AddDummy(pod, name); !errors.Is(err, fs.ErrExist) {
@@ -369,7 +377,7 @@ func namespaceRules() []rule {
 			must(t, err)
 			for _, index := range []int{l.Index, lo.Index} {
 				if err := b.Remove(host, index); !errors.Is(err, syscall.EOPNOTSUPP) {
-					t.Errorf("%d: %v", index, err)
+					t.Errorf("Remove(%d) = %v, want EOPNOTSUPP", index, err)
 				}
 			}
 		}},

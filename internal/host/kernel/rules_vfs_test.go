@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
 
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/kernel"
@@ -72,9 +73,10 @@ func numberRules() []rule {
 					NUMANode: -1, PCIeRoot: "pci0000:00", IOMMUGroup: got.IOMMUGroup, Netdevs: []string{l.Name},
 				}
 				if diff := cmp.Diff(want, got); diff != "" || got.IOMMUGroup == "" {
-					t.Errorf("%s", diff)
+					t.Errorf("function (-want +got):\n%s\ngot the IOMMU group %q, want one", diff, got.IOMMUGroup)
 				}
 			}
+
 			got := must1(b.Function(pf.Addr))(t)
 			want := pci.Function{
 				Addr: pf.Addr, Class: 0x020000, Vendor: "0x8086", Device: "0x10c9", Driver: "igb", VFID: -1, TotalVFs: 7, NumVFs: 4,
@@ -89,7 +91,7 @@ func numberRules() []rule {
 			before := must1(b.LinkOf(host, vfAddrs(t, b, b.pf(0))[3]))(t)
 			for n, want := range map[int]error{2: syscall.EBUSY, 5: syscall.EBUSY, 4: nil, 8: syscall.ERANGE, -1: syscall.EINVAL} {
 				if err := b.SetNumVFs(b.pf(0), n); !errors.Is(err, want) {
-					t.Errorf("%d: %v", n, err)
+					t.Errorf("SetNumVFs(%d) = %v, want %v", n, err, want)
 				}
 			}
 			wantNumVFs(t, b, b.pf(0), 4)
@@ -102,11 +104,12 @@ func numberRules() []rule {
 			moved, err := b.Move(host, l.Index, pod, fakePod)
 			must(t, err)
 			must(t, b.SetUp(pod, moved.Index, true))
+
 			must(t, b.SetNumVFs(b.pf(0), 0))
 			wantNumVFs(t, b, b.pf(0), 0)
 			for _, ns := range []kernel.Namespace{pod, host} {
 				if l, err := b.LinkOf(ns, moved.PCI); !errors.Is(err, kernel.ErrNoLink) {
-					t.Errorf("%s: %+v, %v", ns.Path, l, err)
+					t.Errorf("LinkOf in %s = %+v, %v; want ErrNoLink", ns.Path, l, err)
 				}
 			}
 			if _, err := b.Function(moved.PCI); !errors.Is(err, fs.ErrNotExist) {
@@ -120,7 +123,7 @@ func numberRules() []rule {
 			t, b := on.t, on.bench
 			for _, addr := range []pci.Addr{b.subject(t).PCI, "0000:ff:1f.7"} {
 				if err := b.SetNumVFs(addr, 1); !errors.Is(err, fs.ErrNotExist) {
-					t.Errorf("%s: %v", addr, err)
+					t.Errorf("SetNumVFs(%s) = %v, want ErrNotExist", addr, err)
 				}
 			}
 		}},
@@ -130,14 +133,14 @@ func numberRules() []rule {
 			wantNumVFs(t, b, b.pf(0), 2)
 			for _, addr := range vfAddrs(t, b, b.pf(0)) {
 				if l, err := b.LinkOf(host, addr); !errors.Is(err, kernel.ErrNoLink) {
-					t.Errorf("%s: %+v, %v", addr, l, err)
+					t.Errorf("LinkOf(%s) = %+v, %v; want ErrNoLink", addr, l, err)
 				}
 			}
 			appear()
 			for _, addr := range vfAddrs(t, b, b.pf(0)) {
 				l := linkOf(t, b, host, addr)
 				if f := must1(b.Function(addr))(t); !slices.Equal(f.Netdevs, []string{l.Name}) || f.Driver != "igbvf" {
-					t.Errorf("%+v", f)
+					t.Errorf("got the function %+v, want the driver igbvf and the link %s", f, l.Name)
 				}
 			}
 		}},
@@ -149,7 +152,7 @@ func numberRules() []rule {
 			all := slices.Concat(vfAddrs(t, b, b.pf(0)), vfAddrs(t, b, b.pf(1)))
 			slices.Sort(all)
 			if len(slices.Compact(all)) != 4 {
-				t.Errorf("%v", all)
+				t.Errorf("got %v, want four different ones", all)
 			}
 			must(t, b.SetNumVFs(b.pf(0), 0))
 			wantNumVFs(t, b, b.pf(1), 2)
@@ -165,12 +168,14 @@ func vfRules() []rule {
 			wantVF(t, b, pf, kernel.VF{ID: 0, Trust: new(false), Spoof: new(true)})
 			must(t, b.SetVF(pf, 0, kernel.VFChange{VLAN: new(7), QoS: new(3)}))
 			before := must1(b.VF(pf, 0))(t)
+
 			must(t, b.SetVF(pf, 0, kernel.VFChange{VLAN: new(100), QoS: new(5)}))
 			wantVF(t, b, pf, kernel.VF{ID: 0, VLAN: 100, QoS: 5})
 			must(t, b.SetVF(pf, 0, kernel.VFChange{VLAN: new(101)}))
 			wantVF(t, b, pf, kernel.VF{ID: 0, VLAN: 101, QoS: 5})
 			must(t, b.SetVF(pf, 0, kernel.VFChange{QoS: new(0)}))
 			wantVF(t, b, pf, kernel.VF{ID: 0, VLAN: 101})
+
 			must(t, b.SetVF(pf, 0, kernel.VFChange{VLAN: &before.VLAN, QoS: &before.QoS}))
 			wantVF(t, b, pf, before)
 			wantVF(t, b, pf, kernel.VF{ID: 1})
@@ -181,7 +186,7 @@ func vfRules() []rule {
 			t, b := on.t, on.bench
 			for _, c := range []kernel.VFChange{{VLAN: new(-1)}, {VLAN: new(4095)}, {QoS: new(8)}, {QoS: new(-1)}, {MAC: mac("02:00:00:00:00:00:00:01")}} {
 				if err := b.SetVF(b.pf(0), 0, c); !errors.Is(err, syscall.EINVAL) {
-					t.Errorf("%+v: %v", c, err)
+					t.Errorf("SetVF(%+v) = %v, want EINVAL", c, err)
 				}
 			}
 			if err := b.SetVF(b.pf(0), 5, kernel.VFChange{VLAN: new(1)}); !errors.Is(err, fs.ErrNotExist) {
@@ -229,6 +234,7 @@ func vfRules() []rule {
 			l, fixed, mine := b.subject(t), mac("02:aa:00:00:00:03"), mac("02:bb:00:00:00:03")
 			must(t, b.SetVF(b.pf(0), 0, kernel.VFChange{MAC: fixed}))
 			must(t, b.SetUp(host, l.Index, true))
+
 			want := kernel.StateOf(find(t, b, host, l.Index))
 			want.MAC, want.MTU = mine, 1400
 			got, err := b.Restore(host, l.Index, want)
@@ -238,6 +244,7 @@ func vfRules() []rule {
 			if got.MAC.String() != fixed.String() || got.MTU != 1400 || !got.Up {
 				t.Errorf("link is %+v", got)
 			}
+
 			must(t, b.SetVF(b.pf(0), 0, kernel.VFChange{MAC: mac("00:00:00:00:00:00")}))
 			got, err = b.Restore(host, l.Index, want)
 			if err != nil || got.MAC.String() != mine.String() {
@@ -297,7 +304,7 @@ func driverRules() []rule {
 			must(t, b.SetVF(b.pf(0), 0, kernel.VFChange{VLAN: new(5)}))
 			wantVF(t, b, b.pf(0), kernel.VF{ID: 0, VLAN: 5})
 			if f := must1(b.Function(b.pf(0)))(t); !slices.Equal(f.Netdevs, []string{"renamed"}) {
-				t.Errorf("%+v", f)
+				t.Errorf("got the function %+v, want its link's new name", f)
 			}
 			must(t, b.Rename(host, pf.Index, pf.Name))
 		}},
@@ -311,7 +318,7 @@ func driverRules() []rule {
 				t.Errorf("VF: %v", err)
 			}
 			if f := must1(b.Function(b.pf(0)))(t); len(f.Netdevs) != 0 {
-				t.Errorf("%+v", f)
+				t.Errorf("got the function %+v, want no links", f)
 			}
 			_, err = b.Move(pod, moved.Index, host, pf.Name)
 			must(t, err)
@@ -321,12 +328,13 @@ func driverRules() []rule {
 			pf, l, pod := b.pf(0), b.subject(t), b.namespace(t)
 			_, err := b.Move(host, l.Index, pod, fakePod)
 			must(t, err)
+
 			b.unbind(t, pf)
 			wantNumVFs(t, b, pf, 0)
 			gone(t, b, pod, l.PCI)
 			gone(t, b, host, pf)
 			if f := must1(b.Function(pf))(t); f.Driver != "" || len(f.Netdevs) != 0 || f.TotalVFs == 0 {
-				t.Errorf("%+v", f)
+				t.Errorf("got the function %+v, want TotalVFs, but no driver or links", f)
 			}
 			if err := b.SetNumVFs(pf, 1); !errors.Is(err, fs.ErrNotExist) {
 				t.Errorf("numvfs: %v", err)
@@ -334,6 +342,7 @@ func driverRules() []rule {
 			if _, err := b.VF(pf, 0); !errors.Is(err, kernel.ErrNoLink) {
 				t.Errorf("VF: %v", err)
 			}
+
 			b.bind(t, pf, "igb")
 			linkOf(t, b, host, pf)
 			wantNumVFs(t, b, pf, 0)
@@ -346,15 +355,19 @@ func driverRules() []rule {
 			must(t, b.SetVF(b.pf(0), 0, kernel.VFChange{VLAN: new(100)}))
 			_, err := b.Move(host, l.Index, pod, fakePod)
 			must(t, err)
+
 			b.unbind(t, l.PCI)
 			gone(t, b, pod, l.PCI)
-			if f := must1(b.Function(l.PCI))(t); f.Driver != "" || f.PF != b.pf(0) || f.VFID != 0 || len(f.Netdevs) != 0 {
-				t.Errorf("%+v", f)
-			}
+			f := must1(b.Function(l.PCI))(t)
+			assert.Empty(t, f.Driver)
+			assert.Equal(t, b.pf(0), f.PF)
+			assert.Zero(t, f.VFID)
+			assert.Empty(t, f.Netdevs)
 			wantVF(t, b, b.pf(0), kernel.VF{ID: 0, VLAN: 100})
+
 			b.bind(t, l.PCI, "igbvf")
 			if onHost := linkOf(t, b, host, l.PCI); onHost.Up || onHost.Name == fakePod || len(onHost.AltNames) != 0 {
-				t.Errorf("%+v", onHost)
+				t.Errorf("got the link %+v, want it down and without the pod's names", onHost)
 			}
 		}},
 		{name: "the VF driver is reloaded", on: vfs, run: func(on trial) {
@@ -372,12 +385,13 @@ func driverRules() []rule {
 			b.unbind(t, l.PCI)
 			b.bind(t, l.PCI, "vfio-pci")
 			if f := must1(b.Function(l.PCI))(t); f.Driver != "vfio-pci" || len(f.Netdevs) != 0 || f.IOMMUGroup == "" {
-				t.Errorf("%+v", f)
+				t.Errorf("got the function %+v, want vfio-pci, an IOMMU group and no links", f)
 			}
 			if l, err := b.LinkOf(host, l.PCI); !errors.Is(err, kernel.ErrNoLink) {
-				t.Errorf("%+v, %v", l, err)
+				t.Errorf("LinkOf() = %+v, %v; want ErrNoLink", l, err)
 			}
 			wantVF(t, b, b.pf(0), kernel.VF{ID: 0, VLAN: 100})
+
 			must(t, b.SetVF(b.pf(0), 0, kernel.VFChange{VLAN: new(0)}))
 			b.unbind(t, l.PCI)
 			b.bind(t, l.PCI, "igbvf")
@@ -417,7 +431,7 @@ func driverRules() []rule {
 			b.(*fakeBench).Fail("Functions", syscall.EIO)
 			all, err := b.Functions()
 			if !errors.Is(err, syscall.EIO) || len(all) != 4 {
-				t.Errorf("%v, %v", all, err)
+				t.Errorf("got %v, %v; want four and EIO", all, err)
 			}
 		}},
 	}

@@ -70,7 +70,7 @@ func run(t *testing.T, pod *kernel.Netns, command ...string) string {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), "nsenter", append([]string{"--net=" + pod.Path()}, command...)...).CombinedOutput()
 	if err != nil {
-		t.Fatalf("%s: %v: %s", command, err, out)
+		t.Fatalf("run %s: %v: %s", command, err, out)
 	}
 	return string(out)
 }

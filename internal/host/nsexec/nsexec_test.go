@@ -79,14 +79,14 @@ func TestRunHere(t *testing.T) {
 	}
 	out, _, err := place.Run(t.Context(), []string{"/bin/echo", "a"}, nil, nil)
 	if err != nil || string(out) != "a\n" {
-		t.Errorf("%q, %v", out, err)
+		t.Errorf("got the output %q, %v; want the line a", out, err)
 	}
 }
 
 func TestFindNothing(t *testing.T) {
 	for name, pid := range map[string]int{"other namespaces": os.Getpid(), "no such process": 1 << 30} {
 		if place, err := nsexec.FindAt("net:[1] mnt:[2]", pid); !errors.Is(err, nsexec.ErrNotFound) {
-			t.Errorf("%s: %v, %v", name, place, err)
+			t.Errorf("%s: FindAt() = %v, %v; want ErrNotFound", name, place, err)
 		}
 	}
 }

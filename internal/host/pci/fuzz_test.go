@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/stretchr/testify/assert"
 )
 
 // FuzzSysfs fuzzes the parsers for addresses, numbers, links and port names.
@@ -19,12 +21,16 @@ func FuzzSysfs(f *testing.F) {
 		f.Add(s)
 	}
 	shape := regexp.MustCompile(`^[0-9a-f]{4,8}:[0-9a-f]{2}:[01][0-9a-f]\.[0-7]$`)
+
 	f.Fuzz(func(t *testing.T, s string) {
 		if addr, err := ParseAddr(s); (err == nil) != shape.MatchString(s) || err == nil && string(addr) != s {
 			t.Errorf("address %q: %q, %v", s, addr, err)
 		}
-		if id, ok := parseVirtfn(s); ok && (id < 0 || id > 1<<16 || !strings.HasPrefix(s, "virtfn")) {
-			t.Errorf("virtfn %q: %d", s, id)
+		id, ok := parseVirtfn(s)
+		if ok {
+			assert.GreaterOrEqual(t, id, 0)
+			assert.LessOrEqual(t, id, 1<<16)
+			assert.True(t, strings.HasPrefix(s, "virtfn"), `strings.HasPrefix(s, "virtfn")`)
 		}
 		if n, err := parseNumber(s); err == nil && (n < -1<<32 || n > 1<<32) {
 			t.Errorf("number %q: %d", s, n)
@@ -32,9 +38,13 @@ func FuzzSysfs(f *testing.F) {
 		if root := pcieRoot(s); root != "" && !strings.HasPrefix(root, "pci") {
 			t.Errorf("root of %q: %q", s, root)
 		}
+
 		var f Function
-		if parseUevent(s, &f) != (f.Vendor != "") || f.Class > 0xffffff || f.Vendor != "" && len(f.Vendor+f.Device) != len("0x15b30x101e") {
-			t.Errorf("uevent %q: %+v", s, f)
+		parsed := parseUevent(s, &f)
+		assert.Equal(t, parsed, f.Vendor != "", "want a vendor exactly if the text is parsed")
+		assert.LessOrEqual(t, int(f.Class), 0xffffff)
+		if f.Vendor != "" {
+			assert.Len(t, f.Vendor+f.Device, len("0x15b30x101e"))
 		}
 		if r := rank(s); r != 0 && r != 1 {
 			t.Errorf("rank of %q: %d", s, r)

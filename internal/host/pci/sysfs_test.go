@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
 
 	"github.com/weftnet/weft/internal/host/pci"
 )
@@ -177,8 +178,10 @@ func TestFunctions(t *testing.T) {
 			if diff := cmp.Diff(want, all); diff != "" {
 				t.Errorf("(-want +is):\n%s", diff)
 			}
-			if test.wantErr == "" && err != nil || test.wantErr != "" && (err == nil || !strings.Contains(err.Error(), test.wantErr)) {
-				t.Errorf("error is %v, not %q", err, test.wantErr)
+			if test.wantErr == "" {
+				assert.NoError(t, err)
+			} else {
+				assert.ErrorContains(t, err, test.wantErr)
 			}
 		})
 	}
@@ -188,7 +191,7 @@ func TestFunction(t *testing.T) {
 	m := tree(t, nicFiles())
 	for _, want := range nicFunctions() {
 		if got, err := m.Function(want.Addr); err != nil || cmp.Diff(want, got) != "" {
-			t.Errorf("%s: %v\n%s", want.Addr, err, cmp.Diff(want, got))
+			t.Errorf("Function(%s): got the error %v and (-want +got):\n%s", want.Addr, err, cmp.Diff(want, got))
 		}
 	}
 	if _, err := m.Function("0000:03:00.7"); !errors.Is(err, fs.ErrNotExist) {
@@ -215,7 +218,7 @@ func TestSetNumVFsWrites(t *testing.T) {
 	m := tree(t, nicFiles())
 	must(t, m.SetNumVFs("0000:03:00.0", 4))
 	if f, err := m.Function("0000:03:00.0"); err != nil || f.NumVFs != 4 {
-		t.Errorf("%+v, %v", f, err)
+		t.Errorf("Function() = %+v, %v; want 4 VFs", f, err)
 	}
 	if err := m.SetNumVFs("0000:03:00.2", 4); !errors.Is(err, fs.ErrNotExist) {
 		t.Error(err)
@@ -232,7 +235,7 @@ func TestParseAddr(t *testing.T) {
 		"0000:03:0F.1": false, "123456789:03:00.1": false,
 	} {
 		if addr, err := pci.ParseAddr(s); (err == nil) != good || good && string(addr) != s {
-			t.Errorf("%q: %q, %v", s, addr, err)
+			t.Errorf("ParseAddr(%q) = %q, %v; want success %t", s, addr, err, good)
 		}
 	}
 }

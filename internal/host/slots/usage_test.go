@@ -46,7 +46,7 @@ func TestLook(t *testing.T) {
 	for range 2 {
 		waiters.Go(func() {
 			if slot, err := l.Take(ctx, false); !errors.Is(err, ErrBusy) {
-				t.Errorf("%v %v", slot, err)
+				t.Errorf("Take() = %v, %v; want ErrBusy", slot, err)
 			}
 		})
 	}

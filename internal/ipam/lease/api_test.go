@@ -5,7 +5,6 @@ package lease
 
 import (
 	"context"
-	"errors"
 	"io"
 	"net/http"
 	"net/netip"
@@ -15,6 +14,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/stretchr/testify/assert"
 
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/kube/rest"
@@ -62,9 +63,11 @@ func TestBrokenServer(t *testing.T) {
 			a.spaces[r.Network] = &spaceList{loaded: make(chan struct{})}
 			close(a.spaces[r.Network].loaded)
 			_, err := a.Allocate(t.Context(), Owner{Record: "r"}, []ipam.Request{r})
-			if n := tt.server.requests.Load(); err == nil || errors.Is(err, ErrFull) || n != tt.attempts || time.Since(start) < tt.waits {
-				t.Errorf("%s: %d attempts in %s: %v", name, n, time.Since(start), err)
-			}
+			n := tt.server.requests.Load()
+			assert.Error(t, err, name)
+			assert.NotErrorIs(t, err, ErrFull, name)
+			assert.Equal(t, tt.attempts, n, name)
+			assert.GreaterOrEqual(t, time.Since(start), tt.waits, name)
 			if ended, err := podEnded(t.Context(), a.cfg.Store, Reference{Namespace: "ns", Name: "p", UID: "u"}); ended || err == nil {
 				t.Errorf("%s: pod ended = %v, %v; want an error", name, ended, err)
 			}

@@ -41,21 +41,22 @@ func TestGate(t *testing.T) {
 		gate := NewGate(rest.NewWithTransport(&url.URL{Scheme: "http", Host: "127.0.0.1"}, &server), file, slog.New(slog.DiscardHandler))
 		opened := 0
 		gate.OnOpen = func() { opened++ }
+
 		for _, step := range []struct {
 			name              string
 			server            answers
 			after             time.Duration
 			open, file, fails bool
 		}{
-			{"before the import", answers{404, 200, ""}, 0, false, false, false},
-			{"unreadable CRD", answers{404, 403, ""}, maxAge, false, false, true},
-			{"importing", answers{200, 404, "importing"}, 0, false, false, false},
-			{"imported", answers{200, 200, "imported"}, maxAge, true, true, false},
-			{"cached", answers{500, 500, ""}, maxAge / 2, true, true, false},
-			{"unreadable binding", answers{403, 404, ""}, maxAge, false, true, true},
-			{"still imported", answers{200, 404, "imported"}, 0, true, true, false},
-			{"exporting", answers{200, 200, "exporting"}, maxAge, false, false, false},
-			{"no whereabouts", answers{404, 404, ""}, maxAge, true, true, false},
+			{name: "before the import", server: answers{404, 200, ""}, after: 0},
+			{name: "unreadable CRD", server: answers{404, 403, ""}, after: maxAge, fails: true},
+			{name: "importing", server: answers{200, 404, "importing"}, after: 0},
+			{name: "imported", server: answers{200, 200, "imported"}, after: maxAge, open: true, file: true},
+			{name: "cached", server: answers{500, 500, ""}, after: maxAge / 2, open: true, file: true},
+			{name: "unreadable binding", server: answers{403, 404, ""}, after: maxAge, file: true, fails: true},
+			{name: "still imported", server: answers{200, 404, "imported"}, after: 0, open: true, file: true},
+			{name: "exporting", server: answers{200, 200, "exporting"}, after: maxAge},
+			{name: "no whereabouts", server: answers{404, 404, ""}, after: maxAge, open: true, file: true},
 		} {
 			server = step.server
 			time.Sleep(step.after)
@@ -65,6 +66,7 @@ func TestGate(t *testing.T) {
 				t.Errorf("open %t, error %v, file %t; want %+v", open, err, missing == nil, step)
 			}
 		}
+
 		if opened != 2 {
 			t.Errorf("OnOpen was called %d times, want 2", opened)
 		}

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 	corev1 "k8s.io/api/core/v1"
 	resourceapi "k8s.io/api/resource/v1"
@@ -103,10 +105,15 @@ func TestWriteStatus(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			c.fault(server)
 			err = client.WriteStatus(t.Context(), read, ours)
-			if (err != nil) != (c.fails != nil) || err != nil && (!c.fails(err) || !strings.Contains(err.Error(), "default/c1")) {
-				t.Errorf("error: %v", err)
+
+			if c.fails == nil {
+				assert.NoError(t, err)
+			} else {
+				require.ErrorContains(t, err, "default/c1")
+				assert.True(t, c.fails(err), "got the wrong kind of error: %v", err)
 			}
 			if diff := cmp.Diff(c.drivers, drivers(t, server)); diff != "" {
 				t.Error(diff)
@@ -181,6 +188,7 @@ func TestOfNode(t *testing.T) {
 		slices.Sort(names)
 		return names
 	}
+
 	list, found, err := client.OfNode(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -194,25 +202,27 @@ func TestOfNode(t *testing.T) {
 	if found["uid-p2"].Status.Phase != corev1.PodSucceeded {
 		t.Error("the phase of a pod is lost")
 	}
+
 	// An unreadable claim does not hide the others.
 	server.Inject(kubetest.Fault{Verb: "get", Name: "c1", Status: 403})
 	if list, found, err = client.OfNode(t.Context()); err == nil || len(list) != 1 || len(found) != 2 {
-		t.Errorf("%v, %v, %v", list, found, err)
+		t.Errorf("OfNode() = %v, %v, %v; want one claim, two pods and an error", list, found, err)
 	}
+
 	server.Inject(kubetest.Fault{Verb: "list", Status: 403})
 	if _, found, err = client.OfNode(t.Context()); err == nil || found != nil {
-		t.Errorf("%v, %v", found, err)
+		t.Errorf("got the pods %v, %v; want only an error", found, err)
 	}
 }
 
 func TestElsewhere(t *testing.T) {
 	server := kubetest.New(t)
 	for i, c := range []struct{ node, driver, pool, device, more string }{
-		{"n1", "d", "sriov-pool", "dev0", ""},
-		{"n1", "d", "n1/sriov-pool", "dev1", ""},
-		{"n2", "d", "sriov-pool", "dev2", ""},
-		{"n1", "other", "sriov-pool", "dev3", ""},
-		{"n1", "d", "sriov-pool", "dev4", ", adminAccess: true"},
+		{node: "n1", driver: "d", pool: "sriov-pool", device: "dev0"},
+		{node: "n1", driver: "d", pool: "n1/sriov-pool", device: "dev1"},
+		{node: "n2", driver: "d", pool: "sriov-pool", device: "dev2"},
+		{node: "n1", driver: "other", pool: "sriov-pool", device: "dev3"},
+		{node: "n1", driver: "d", pool: "sriov-pool", device: "dev4", more: ", adminAccess: true"},
 	} {
 		server.Apply(fmt.Sprintf(`
 kind: ResourceClaim
@@ -223,6 +233,7 @@ status:
     devices: {results: [{request: r, driver: %s, pool: %s, device: %s%s}]}
 `, i, c.node, c.driver, c.pool, c.device, c.more))
 	}
+
 	got, still, err := claims.New(clientset(t, server), "n1").ForeignAllocations(t.Context(), "d")
 	if err != nil {
 		t.Fatal(err)
@@ -230,10 +241,12 @@ status:
 	if diff := cmp.Diff(map[string]string{"dev0": "sriov-pool"}, got); diff != "" {
 		t.Error(diff)
 	}
+
 	lists := server.Count("list", "resourceclaims")
 	if again, err := still(t.Context()); err != nil || !cmp.Equal(got, again) {
 		t.Errorf("again: %v, %v", again, err)
 	}
+
 	server.Delete("resourceclaims", "default", "c0")
 	if again, err := still(t.Context()); err != nil || len(again) != 0 {
 		t.Errorf("without the claim: %v, %v", again, err)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
 
 	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/eventually"
@@ -58,6 +59,7 @@ func TestAnnotate(t *testing.T) {
 			}
 			s.Apply(pod("web", more))
 			r := start(t, s, nil).ready()
+
 			c.fault.Verb = "patch"
 			if c.change != nil {
 				c.fault.Before, c.fault.Times = func() { c.change(s) }, 1
@@ -68,24 +70,33 @@ func TestAnnotate(t *testing.T) {
 			if !c.fault.Hang && c.patches >= 0 {
 				ctx = t.Context()
 			}
+
 			err := r.Annotate(ctx, web, statusKey, func(old string) string {
 				if old == "same" {
 					return old
 				}
 				return "new(was " + old + ")"
 			})
-			if (err == nil) != (c.err == nil && c.code == 0 && c.text == "") || !errors.Is(err, c.err) && c.err != nil || rest.Code(err) != c.code {
-				t.Errorf("error %v", err)
+
+			succeeds := c.err == nil && c.code == 0 && c.text == ""
+			assert.Equal(t, succeeds, err == nil, "success, with the error %v", err)
+			assert.Equal(t, c.code, rest.Code(err))
+			if c.err != nil {
+				assert.ErrorIs(t, err, c.err)
 			}
 			if err != nil && !strings.Contains(err.Error(), c.text) {
 				t.Errorf("error %v, want %q", err, c.text)
 			}
+
 			if got := s.Annotation("default", "web", statusKey); got != c.want && c.want != "" {
 				t.Errorf("value %q, want %q", got, c.want)
 			}
 			patches, gets := s.Count("patch", ""), s.Count("get", "")
-			if patches != c.patches && c.patches >= 0 || gets != c.gets && c.gets >= 0 {
-				t.Errorf("%d patches, %d reads", patches, gets)
+			if c.patches >= 0 {
+				assert.Equal(t, c.patches, patches)
+			}
+			if c.gets >= 0 {
+				assert.Equal(t, c.gets, gets)
 			}
 			if err == nil {
 				p, _ := r.Pod("default", "web")

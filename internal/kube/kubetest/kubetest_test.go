@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/internal/kube/kubetest"
 )
 
@@ -39,6 +41,7 @@ func send(t *testing.T, s *kubetest.Server, method, path, body string) (int, str
 // TestPatch: the rules of the API server that clients rely on.
 func TestPatch(t *testing.T) {
 	const web, status = "/api/v1/namespaces/default/pods/web", "/api/v1/namespaces/default/pods/web/status"
+
 	for name, c := range map[string]struct {
 		path, patch string
 		code        int
@@ -66,8 +69,12 @@ func TestPatch(t *testing.T) {
 				t.Errorf("answer %d %s; want %d with %s", code, body, c.code, c.want)
 			}
 			_, now := send(t, s, http.MethodGet, web, "")
-			if code == 200 && !strings.Contains(now, c.want) || code != 200 && (!strings.Contains(now, `"a":"x"`) || strings.Contains(now, `"b"`)) {
-				t.Errorf("the pod is %s", now)
+			if code == 200 {
+				assert.Contains(t, now, c.want)
+			}
+			if code != 200 {
+				assert.Contains(t, now, `"a":"x"`)
+				assert.NotContains(t, now, `"b"`)
 			}
 			if n := s.Count("patch", ""); n != 1 || s.Count("", "pods") != 2 {
 				t.Errorf("%d patches, %d requests", n, s.Count("", "pods"))

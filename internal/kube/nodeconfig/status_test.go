@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/weftnet/weft/api/v2alpha1"
@@ -86,8 +88,10 @@ func TestSetStatus(t *testing.T) {
 		t.Errorf("events (-want +got):\n%s", d)
 	}
 	for _, r := range server.Requests() {
-		if r.Verb == "patch" && (r.Subresource != "status" || !strings.Contains(r.Body, `"uid":"uid-n1"`) || strings.Contains(r.Body, `"spec"`)) {
-			t.Errorf("patch of %s: %s", r.Subresource, r.Body)
+		if r.Verb == "patch" {
+			assert.Equal(t, "status", r.Subresource)
+			assert.Contains(t, r.Body, `"uid":"uid-n1"`)
+			assert.NotContains(t, r.Body, `"spec"`)
 		}
 	}
 	f.quiet() // a status write causes no notification
@@ -109,9 +113,10 @@ status:
 		t.Fatal(err)
 	}
 	got := conditions(t, server)
-	if len(got) != 2 || got[0].Message != "changed" || got[0].LastTransitionTime.UTC().Format("2006-01-02T15:04:05Z") != "2026-01-02T03:04:05Z" || got[1].Reason != "Theirs" {
-		t.Errorf("conditions: %+v", got)
-	}
+	require.Len(t, got, 2)
+	assert.Equal(t, "changed", got[0].Message)
+	assert.Equal(t, "2026-01-02T03:04:05Z", got[0].LastTransitionTime.UTC().Format("2006-01-02T15:04:05Z"))
+	assert.Equal(t, "Theirs", got[1].Reason)
 	if events := reasons(server); events != nil {
 		t.Errorf("repeated events: %q", events)
 	}

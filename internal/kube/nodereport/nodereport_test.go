@@ -15,6 +15,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
 	"github.com/weftnet/weft/internal/wake"
 )
 
@@ -65,9 +68,10 @@ func TestInspectCNI(t *testing.T) {
 	}
 	var r Report
 	r.InspectCNI(dir, dir+"/00-weft.conflist")
-	if !slices.Equal(r.Plugins, []string{"bridge", "macvlan"}) || !r.Lacks("vlan") || len(r.Problems) != 1 || !strings.Contains(r.Problems[0], "00-multus.conf") {
-		t.Errorf("report = %+v", r)
-	}
+	assert.Equal(t, []string{"bridge", "macvlan"}, r.Plugins)
+	assert.True(t, r.Lacks("vlan"), `r.Lacks("vlan")`)
+	require.Len(t, r.Problems, 1)
+	assert.Contains(t, r.Problems[0], "00-multus.conf")
 	r = Report{}
 	if r.InspectCNI(dir+":"+dir+"/none", dir+"/00-b.conflist"); r.Lacks("vlan") || len(r.Problems) > 0 {
 		t.Errorf("report with an unreadable directory = %+v", r)

@@ -16,6 +16,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
 	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 	"github.com/weftnet/weft/internal/kube/rest"
@@ -61,10 +64,13 @@ func TestObjects(t *testing.T) {
 	s.Apply(objects)
 	c := client(t, s, nil)
 	ctx := t.Context()
+
 	pod, err := c.Pod(ctx, "default", "web")
-	if err != nil || pod.Meta.UID != "u1" || pod.Meta.Annotations["a"] != "1" || !strings.Contains(string(pod.Raw), `"nodeName":"n1"`) {
-		t.Errorf("pod %+v, %v", pod, err)
-	}
+	require.NoError(t, err)
+	assert.Equal(t, "u1", pod.Meta.UID)
+	assert.Equal(t, "1", pod.Meta.Annotations["a"])
+	assert.Contains(t, string(pod.Raw), `"nodeName":"n1"`)
+
 	nad, err := c.NAD(ctx, "default", "neta")
 	if err != nil || !strings.Contains(string(nad.Raw), `9007199254740993`) {
 		t.Errorf("NAD %+v, %v", nad, err)
@@ -81,6 +87,7 @@ func TestObjects(t *testing.T) {
 	if some, err := c.List(ctx, rest.Pods(), "other"); err != nil || len(some) != 1 {
 		t.Errorf("pods %+v, %v", some, err)
 	}
+
 	_, err = c.Pod(ctx, "default", "gone")
 	if !rest.NotFound(err) || err.Error() != "get pod default/gone at "+s.URL()+`: server returned 404 Not Found: pods "gone" not found` {
 		t.Errorf("error %v", err)
@@ -213,13 +220,15 @@ func TestTokens(t *testing.T) {
 		}
 	}
 	write("t1\n")
+
 	inFile := client(t, s, func(_, user map[string]any) { delete(user, "token"); user["tokenFile"] = tokenFile })
 	inConf := client(t, s, nil)
 	for name, c := range map[string]*rest.Client{"file": inFile, "conf": inConf} {
 		if _, err := c.Pod(t.Context(), "default", "web"); err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got the error %v, want none", name, err)
 		}
 	}
+
 	// The token is replaced between two requests, and while one is under way.
 	s.SetTokens("t2")
 	write("t2")
@@ -231,6 +240,7 @@ func TestTokens(t *testing.T) {
 	if _, err := inFile.Pod(t.Context(), "default", "web"); err != nil || s.Count("", "") != 2 {
 		t.Errorf("%d requests, %v", s.Count("", ""), err)
 	}
+
 	s.ResetRequests()
 	if _, err := inConf.Pod(t.Context(), "default", "web"); rest.Code(err) != 401 || s.Count("", "") != 1 {
 		t.Errorf("%d requests, %v", s.Count("", ""), err)
@@ -240,6 +250,7 @@ func TestTokens(t *testing.T) {
 	if _, err := inFile.Pod(t.Context(), "default", "web"); rest.Code(err) != 401 || s.Count("", "") != 2 {
 		t.Errorf("%d requests, %v", s.Count("", ""), err)
 	}
+
 	for text, want := range map[string]string{"": "is empty", "a b": "does not contain a valid token", "a\x00": "does not contain a valid token"} {
 		write(text)
 		if _, err := inFile.Pod(t.Context(), "default", "web"); !errors.Is(err, rest.ErrCredentials) || !strings.HasSuffix(err.Error(), want) {

@@ -66,10 +66,10 @@ func TestWatchResumesUnlessEtcdMayHaveBeenRestored(t *testing.T) {
 		timesOut                bool
 		revision, checks, lists int32
 	}{
-		"the server ends the watch":  {io.EOF, false, 100, 0, 0},
-		"the connection breaks":      {io.ErrUnexpectedEOF, false, 100, 1, 0},
-		"a restore passes unnoticed": {io.ErrUnexpectedEOF, false, 99, 1, 1},
-		"the revision has caught up": {io.EOF, true, 101, 0, 1},
+		"the server ends the watch":  {end: io.EOF, revision: 100, checks: 0, lists: 0},
+		"the connection breaks":      {end: io.ErrUnexpectedEOF, revision: 100, checks: 1, lists: 0},
+		"a restore passes unnoticed": {end: io.ErrUnexpectedEOF, revision: 99, checks: 1, lists: 1},
+		"the revision has caught up": {end: io.EOF, timesOut: true, revision: 101, checks: 0, lists: 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := &revisionServer{end: make(chan error)}
@@ -86,11 +86,13 @@ func TestWatchResumesUnlessEtcdMayHaveBeenRestored(t *testing.T) {
 				Object: &corev1.Pod{}, List: &corev1.PodList{}, Trim: nodeOf, Listed: func() { lists.Add(1) },
 			}, slog.New(slog.DiscardHandler)).Run(ctx)
 			wake.Pause(ctx, time.Minute)
+
 			lists.Store(0)
 			s.revision.Store(tt.revision)
 			s.timesOut.Store(tt.timesOut)
 			s.end <- tt.end
 			wake.Pause(ctx, time.Minute)
+
 			if s.checks.Load() != tt.checks || lists.Load() != tt.lists {
 				t.Errorf("%s: got %d checks and %d lists, want %d and %d", name, s.checks.Load(), lists.Load(), tt.checks, tt.lists)
 			}

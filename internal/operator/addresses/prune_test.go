@@ -167,32 +167,57 @@ func (r *pruneRig) raised() (all []string) {
 func TestAddressIsReleasedAfterAnHourWithoutNeed(t *testing.T) {
 	const dual, excluding = sticky + `,"ipRanges":[{"range":"fd00::/64"}]`, sticky + `,"exclude":["10.0.0.1"]`
 	const zones = `"sticky":true,"ranges":[[{"nodes":{"zone":"a"},"use":{"subnet":"10.0.0.0/24"}},{"nodes":{"zone":"b"},"use":{"subnet":"10.9.0.0/24"}}]]`
+
 	for name, c := range map[string]struct {
 		ipam, ips, owner string
 		pod              *corev1.Pod
 		left             string
 	}{
-		"replaced":              {sticky, "10.0.0.9*>10.9.0.1 10.9.0.1", "", nil, "10.0.0.9"},
-		"excluded":              {excluding, "10.0.0.9*>10.0.0.1 10.0.0.1", "", nil, "10.0.0.9"},
-		"allowed again":         {sticky, "10.0.0.9*>10.0.0.1 10.0.0.1", "", nil, "10.0.0.9 10.0.0.1"},
-		"given up by a request": {sticky, "10.0.0.9* 10.0.0.1", "", nil, "10.0.0.9"},
-		"left in another zone":  {zones, "10.0.0.9*>10.9.0.2 10.9.0.2", "", nil, "10.0.0.9"},
-		"zone edit reverted":    {zones, "10.9.0.2* 10.0.0.9", "", nil, "10.9.0.2 10.0.0.9"},
-		"a copy of the VM runs": {sticky, "10.0.0.9", "VirtualMachine", launcherOf("copy", "db"), "10.0.0.9"},
-		"during a migration":    {sticky, "10.0.0.9* 10.9.0.1*", "", nil, "10.0.0.9 10.9.0.1"},
-		"stale cache":           {sticky, "10.0.0.9* 10.0.0.1+", "", nil, "10.0.0.9 10.0.0.1"},
-		"half released":         {dual, "10.0.0.9* fd00::9", "", nil, "10.0.0.9 fd00::9"},
-		"only the old one held": {sticky, "10.0.0.9 10.9.0.1*", "", nil, "10.0.0.9 10.9.0.1"},
-		"scaled down":           {sticky, "10.0.0.9", "StatefulSet", nil, "10.0.0.9"},
-		"NAD deleted":           {"", "10.0.0.9", "StatefulSet", nil, "10.0.0.9"},
-		"no longer sticky":      {plain, "10.0.0.9", "StatefulSet", nil, ""},
-		"still held":            {plain, "10.0.0.9*", "StatefulSet", nil, "10.0.0.9"},
-		"a user's claim":        {plain, "10.0.0.9", "", elsewhere, "10.0.0.9"},
-		"pod left":              {"", "10.0.0.9", "StatefulSet", elsewhere, ""},
-		"VM left":               {sticky, "10.0.0.9", "VirtualMachine", elsewhere, ""},
-		"pod is starting":       {sticky, "10.0.0.9", "StatefulSet", podWith(corev1.PodPending, "", primary), "10.0.0.9"},
-		"pod lost its link":     {sticky, "10.0.0.9", "StatefulSet", podWith(corev1.PodRunning, "x, ns/data@net1", primary), "10.0.0.9"},
-		"node's own network":    {sticky, "10.0.0.9", "StatefulSet", podWith(corev1.PodRunning, "", `[{"name":"ns/data"}]`), "10.0.0.9"},
+		"replaced":              {ipam: sticky, ips: "10.0.0.9*>10.9.0.1 10.9.0.1", left: "10.0.0.9"},
+		"excluded":              {ipam: excluding, ips: "10.0.0.9*>10.0.0.1 10.0.0.1", left: "10.0.0.9"},
+		"allowed again":         {ipam: sticky, ips: "10.0.0.9*>10.0.0.1 10.0.0.1", left: "10.0.0.9 10.0.0.1"},
+		"given up by a request": {ipam: sticky, ips: "10.0.0.9* 10.0.0.1", left: "10.0.0.9"},
+		"left in another zone":  {ipam: zones, ips: "10.0.0.9*>10.9.0.2 10.9.0.2", left: "10.0.0.9"},
+		"zone edit reverted":    {ipam: zones, ips: "10.9.0.2* 10.0.0.9", left: "10.9.0.2 10.0.0.9"},
+		"a copy of the VM runs": {
+			ipam:  sticky,
+			ips:   "10.0.0.9",
+			owner: "VirtualMachine",
+			pod:   launcherOf("copy", "db"),
+			left:  "10.0.0.9",
+		},
+		"during a migration":    {ipam: sticky, ips: "10.0.0.9* 10.9.0.1*", left: "10.0.0.9 10.9.0.1"},
+		"stale cache":           {ipam: sticky, ips: "10.0.0.9* 10.0.0.1+", left: "10.0.0.9 10.0.0.1"},
+		"half released":         {ipam: dual, ips: "10.0.0.9* fd00::9", left: "10.0.0.9 fd00::9"},
+		"only the old one held": {ipam: sticky, ips: "10.0.0.9 10.9.0.1*", left: "10.0.0.9 10.9.0.1"},
+		"scaled down":           {ipam: sticky, ips: "10.0.0.9", owner: "StatefulSet", left: "10.0.0.9"},
+		"NAD deleted":           {ips: "10.0.0.9", owner: "StatefulSet", left: "10.0.0.9"},
+		"no longer sticky":      {ipam: plain, ips: "10.0.0.9", owner: "StatefulSet"},
+		"still held":            {ipam: plain, ips: "10.0.0.9*", owner: "StatefulSet", left: "10.0.0.9"},
+		"a user's claim":        {ipam: plain, ips: "10.0.0.9", pod: elsewhere, left: "10.0.0.9"},
+		"pod left":              {ips: "10.0.0.9", owner: "StatefulSet", pod: elsewhere},
+		"VM left":               {ipam: sticky, ips: "10.0.0.9", owner: "VirtualMachine", pod: elsewhere},
+		"pod is starting": {
+			ipam:  sticky,
+			ips:   "10.0.0.9",
+			owner: "StatefulSet",
+			pod:   podWith(corev1.PodPending, "", primary),
+			left:  "10.0.0.9",
+		},
+		"pod lost its link": {
+			ipam:  sticky,
+			ips:   "10.0.0.9",
+			owner: "StatefulSet",
+			pod:   podWith(corev1.PodRunning, "x, ns/data@net1", primary),
+			left:  "10.0.0.9",
+		},
+		"node's own network": {
+			ipam:  sticky,
+			ips:   "10.0.0.9",
+			owner: "StatefulSet",
+			pod:   podWith(corev1.PodRunning, "", `[{"name":"ns/data"}]`),
+			left:  "10.0.0.9",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -220,20 +245,21 @@ func TestChosenAddressIsNeverUnneeded(t *testing.T) {
 
 func TestAddressMovesOnlyIfBothClaimsSaySo(t *testing.T) {
 	const dual = sticky + `,"ipRanges":[{"range":"fd00::/64"}]`
+
 	for name, c := range map[string]struct {
 		has, chooses         string
 		network, otherChoice string // of the second claim
 		moves                bool
 	}{
-		"reassigned":           {"10.0.0.1", "10.0.0.2", "data", "10.0.0.1", true},
-		"still running":        {"10.0.0.1*", "10.0.0.2", "data", "10.0.0.1", false},
-		"own typo":             {"10.0.0.1", "10.0.0.2", "data", "10.0.0.2", false},
-		"the other's typo":     {"10.0.0.1", "10.0.0.1", "data", "10.0.0.1", false},
-		"no annotation":        {"10.0.0.1", "", "data", "10.0.0.1", false},
-		"outside the range":    {"10.0.0.1", "10.9.0.2", "data", "10.0.0.1", false},
-		"only IPv6 is chosen":  {"10.0.0.1", "fd00::2", "data", "10.0.0.1", false},
-		"another network_name": {"10.0.0.1", "10.0.0.2", "apart", "10.0.0.1", false},
-		"unknown network":      {"10.0.0.1", "10.0.0.2", "dtaa", "10.0.0.1", false},
+		"reassigned":           {has: "10.0.0.1", chooses: "10.0.0.2", network: "data", otherChoice: "10.0.0.1", moves: true},
+		"still running":        {has: "10.0.0.1*", chooses: "10.0.0.2", network: "data", otherChoice: "10.0.0.1"},
+		"own typo":             {has: "10.0.0.1", chooses: "10.0.0.2", network: "data", otherChoice: "10.0.0.2"},
+		"the other's typo":     {has: "10.0.0.1", chooses: "10.0.0.1", network: "data", otherChoice: "10.0.0.1"},
+		"no annotation":        {has: "10.0.0.1", network: "data", otherChoice: "10.0.0.1"},
+		"outside the range":    {has: "10.0.0.1", chooses: "10.9.0.2", network: "data", otherChoice: "10.0.0.1"},
+		"only IPv6 is chosen":  {has: "10.0.0.1", chooses: "fd00::2", network: "data", otherChoice: "10.0.0.1"},
+		"another network_name": {has: "10.0.0.1", chooses: "10.0.0.2", network: "apart", otherChoice: "10.0.0.1"},
+		"unknown network":      {has: "10.0.0.1", chooses: "10.0.0.2", network: "dtaa", otherChoice: "10.0.0.1"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

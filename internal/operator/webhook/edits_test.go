@@ -60,16 +60,32 @@ func nadEdit(before, now, ignore string) *admissionv1.AdmissionRequest {
 
 func TestUnsafeEditNamesRunningPods(t *testing.T) {
 	_, api := podsWithAddresses(t, "a default/lan 10.0.0.5", "b default/lan 10.0.0.200", "elsewhere other/lan 10.0.0.5", "finished default/lan 10.0.0.6")
+
 	for name, tt := range map[string]struct{ before, now, ignore, text, pods string }{
-		"to weft-ipam":       {hostLocalKeys, leasedKeys, "", "restart those without a lease", "default/a, default/b"},
-		"to a smaller range": {hostLocalKeys, leasedKeys + `,"rangeStart":"10.0.0.100"`, "", "restart those without a lease", "default/b"},
-		"to another subnet":  {hostLocalKeys, `"type":"weft-ipam","range":"10.9.0.0/24"`, "", "", ""},
-		"from weft-ipam":     {leasedKeys, hostLocalKeys, "", "stop these pods first", "default/a, default/b"},
-		"to no IPAM":         {leasedKeys, "", "", "", ""},
-		"a pod's gateway":    {leasedKeys, leasedKeys + `,"gateway":"10.0.0.5"`, "", "restart that pod", "default/a"},
-		"a free gateway":     {leasedKeys, leasedKeys + `,"gateway":"10.0.0.9"`, "", "", ""},
-		"network_name":       {leasedKeys, leasedKeys + `,"network_name":"vlan10"`, "", "", ""},
-		"suppressed":         {hostLocalKeys, leasedKeys, "unsafe-ipam-edit", "", ""},
+		"to weft-ipam": {
+			before: hostLocalKeys,
+			now:    leasedKeys,
+			text:   "restart those without a lease",
+			pods:   "default/a, default/b",
+		},
+		"to a smaller range": {
+			before: hostLocalKeys,
+			now:    leasedKeys + `,"rangeStart":"10.0.0.100"`,
+			text:   "restart those without a lease",
+			pods:   "default/b",
+		},
+		"to another subnet": {before: hostLocalKeys, now: `"type":"weft-ipam","range":"10.9.0.0/24"`},
+		"from weft-ipam":    {before: leasedKeys, now: hostLocalKeys, text: "stop these pods first", pods: "default/a, default/b"},
+		"to no IPAM":        {before: leasedKeys},
+		"a pod's gateway": {
+			before: leasedKeys,
+			now:    leasedKeys + `,"gateway":"10.0.0.5"`,
+			text:   "restart that pod",
+			pods:   "default/a",
+		},
+		"a free gateway": {before: leasedKeys, now: leasedKeys + `,"gateway":"10.0.0.9"`},
+		"network_name":   {before: leasedKeys, now: leasedKeys + `,"network_name":"vlan10"`},
+		"suppressed":     {before: hostLocalKeys, now: leasedKeys, ignore: "unsafe-ipam-edit"},
 	} {
 		want := ""
 		if tt.pods != "" {

@@ -28,7 +28,7 @@ func raw(t *testing.T, text string) runtime.RawExtension {
 	}
 	b, err := yaml.YAMLToJSON([]byte(text))
 	if err != nil {
-		t.Fatalf("%s: %v", text, err)
+		t.Fatalf("parse %s: %v", text, err)
 	}
 	return runtime.RawExtension{Raw: b}
 }
@@ -141,7 +141,7 @@ func TestValidateSkips(t *testing.T) {
 	} {
 		v, err := webhook.Validate(req, webhook.Kinds{})
 		if diff := cmp.Diff(webhook.Verdict{}, v); err != nil || diff != "" {
-			t.Errorf("%s: %v %s", name, err, diff)
+			t.Errorf("%s: got the error %v and the verdict (-want +got):\n%s", name, err, diff)
 		}
 	}
 }

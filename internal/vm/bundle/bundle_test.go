@@ -64,7 +64,7 @@ func TestMarshal(t *testing.T) {
 	}
 	second, err := parse(t, string(first)).Marshal()
 	if err != nil || !bytes.Equal(first, second) {
-		t.Errorf("%v %s", err, cmp.Diff(string(first), string(second)))
+		t.Errorf("got the error %v and the second encoding (-want +got):\n%s", err, cmp.Diff(string(first), string(second)))
 	}
 	if diff := cmp.Diff(b.Replay(true), parse(t, string(first)).Replay(true)); diff != "" {
 		t.Error(diff)
@@ -191,7 +191,7 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		if _, err := bundle.Parse(written); err != nil {
-			t.Fatalf("%v\n%s", err, written)
+			t.Fatalf("parse what was written: %v\n%s", err, written)
 		}
 	})
 }

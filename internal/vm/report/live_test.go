@@ -24,6 +24,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/rest"
@@ -325,6 +327,7 @@ func TestStuckMachine(t *testing.T) {
 			}
 		}
 	})
+
 	written := func(i int) string {
 		vmi := r.get("ns/" + vmName(i))
 		if vmi == nil || len(vmi.Status.Interfaces) != 1 {
@@ -335,6 +338,7 @@ func TestStuckMachine(t *testing.T) {
 	eventually.True(t, "the others are written", func() bool {
 		return asked.Load() > 0 && written(0) == "10.0.0.5" && written(2) == "10.0.0.5"
 	})
+
 	now := time.Now()
 	g.pokeAll(r)
 	eventually.True(t, "the others are read again", func() bool {
@@ -346,7 +350,7 @@ func TestStuckMachine(t *testing.T) {
 		t.Errorf("the hung VM has %q, want its previous address", got)
 	}
 	if all := r.VMIs(); len(all) != 3 || all[1].Fault != "waiting for the first reply from libvirt" {
-		t.Errorf("%+v", all)
+		t.Errorf("got the VMIs %+v, want three, with the second waiting for libvirt", all)
 	}
 	stop() // must not block on the hung connection
 }
@@ -359,6 +363,7 @@ func TestStuckAgent(t *testing.T) {
 	f := libvirttest.New("ns_" + vmName(1))
 	f.Mute, f.XML = true, strings.Replace(f.XML, "<alias", "<link state='down'/><alias", 1)
 	defer f.Drop()
+
 	r, stop := g.start(t, Publish, func(r *Reporter) {
 		usual := r.dial
 		r.dial = func(pod string) func(context.Context) (net.Conn, error) {
@@ -369,6 +374,7 @@ func TestStuckAgent(t *testing.T) {
 		}
 	})
 	defer stop()
+
 	eventually.True(t, "the change of the domain is written", func() bool {
 		vmi, other := r.get("ns/"+vmName(1)), r.get("ns/"+vmName(0))
 		return vmi != nil && other != nil && len(other.Status.Interfaces) == 1 && vmi.Status.Interfaces[0].LinkState == "down"
@@ -381,7 +387,7 @@ func TestStuckAgent(t *testing.T) {
 		t.Error("status (-want +got):\n", d)
 	}
 	if all := r.VMIs(); len(all) != 2 || all[1].Fault != "" || all[1].State != "running" {
-		t.Errorf("%+v", all)
+		t.Errorf("got the VMIs %+v, want two, with the second running without a fault", all)
 	}
 }
 
@@ -398,7 +404,7 @@ func TestPodComesLater(t *testing.T) {
 	}
 	eventually.True(t, "the pod is expected", func() bool { return expected() == 1 })
 	if all := r.VMIs(); len(all) != 1 || !strings.Contains(all[0].Fault, "no running launcher pod") {
-		t.Errorf("%+v", all)
+		t.Errorf("got the VMIs %+v, want one that lacks a running launcher pod", all)
 	}
 	g.noPods.Store(false)
 	r.PodChanged(vmName(0))
@@ -471,9 +477,10 @@ func TestObserve(t *testing.T) {
 		t.Errorf("%d writes and events", n)
 	}
 	for _, m := range r.VMIs() {
-		if len(m.Interfaces) != 1 || m.Interfaces[0].InterfaceName != "eth0" || len(m.Differs) == 0 || m.Fault != "" {
-			t.Errorf("%+v", m)
-		}
+		require.Len(t, m.Interfaces, 1)
+		assert.Equal(t, "eth0", m.Interfaces[0].InterfaceName)
+		assert.NotEmpty(t, m.Differs)
+		assert.Empty(t, m.Fault)
 	}
 	if _, err := r.Record(t.Context(), "ns", "vm1"); err != nil {
 		t.Error(err)

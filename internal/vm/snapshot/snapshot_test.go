@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
 	v1 "kubevirt.io/api/core/v1"
 
 	"github.com/weftnet/weft/api/v1alpha1"
@@ -73,9 +74,10 @@ func TestReportIsBounded(t *testing.T) {
 		m := large(nics)
 		s := m.ReportStatus()
 		text, _ := json.Marshal(s)
-		if len(text) > maxReportSize || len(s.Warnings) > maxMessages+1 || len(s.Interfaces) < 12 || len(s.Interfaces) > maxInterfaces {
-			t.Errorf("%d NICs: %d bytes, %d warnings, %d interfaces", nics, len(text), len(s.Warnings), len(s.Interfaces))
-		}
+		assert.LessOrEqual(t, len(text), maxReportSize, "%d NICs", nics)
+		assert.LessOrEqual(t, len(s.Warnings), maxMessages+1, "%d NICs", nics)
+		assert.GreaterOrEqual(t, len(s.Interfaces), 12, "%d NICs", nics)
+		assert.LessOrEqual(t, len(s.Interfaces), maxInterfaces, "%d NICs", nics)
 		if last := s.Warnings[len(s.Warnings)-1]; !strings.Contains(last.Text, "report was truncated") {
 			t.Errorf("%d NICs: the last warning is %v", nics, last)
 		}

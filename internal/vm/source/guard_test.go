@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
 
 	"github.com/weftnet/weft/internal/vm/libvirttest"
 	"github.com/weftnet/weft/vmistatus"
@@ -38,7 +39,7 @@ func TestShape(t *testing.T) {
 		"nothing":              {"", nil, true},
 	} {
 		if err := c.shape.validate(c.data); (err == nil) != c.fits {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: validate() = %v, want success %t", name, err, c.fits)
 		}
 	}
 }
@@ -197,7 +198,7 @@ func TestConversation(t *testing.T) {
 	}
 	s, err := c.Read(t.Context(), d, Snapshot{}, time.Unix(1, 0))
 	if want := []vmistatus.GuestInterface{{Name: "eth0"}}; err != nil || !cmp.Equal(want, s.Domain.Guest) {
-		t.Errorf("%+v, %v", s, err)
+		t.Errorf("got %+v, %v; want the guest interfaces %+v", s, err, want)
 	}
 }
 
@@ -215,20 +216,26 @@ func TestRead(t *testing.T) {
 	if _, err := c.Find(t.Context(), "other"); err == nil {
 		t.Error("Find succeeded for an unknown domain")
 	}
+
 	s, err := c.Read(t.Context(), d, Snapshot{}, time.Unix(1, 0))
 	if err != nil {
 		t.Fatal(err)
 	}
 	want := []vmistatus.GuestInterface{{Name: "eth0", MAC: "02:00:00:00:00:01", IPs: []string{"10.0.0.5"}}}
-	if d := cmp.Diff(want, s.Domain.Guest); d != "" || s.Domain.Agent != vmistatus.AgentConnected || s.State != Running || !s.GuestAt.Equal(time.Unix(1, 0)) {
-		t.Errorf("%+v %s", s, d)
+	if diff := cmp.Diff(want, s.Domain.Guest); diff != "" {
+		t.Errorf("the guest's interfaces (-want +got):\n%s", diff)
 	}
+	assert.Equal(t, vmistatus.AgentConnected, s.Domain.Agent)
+	assert.Equal(t, Running, s.State)
+	assert.WithinDuration(t, time.Unix(1, 0), s.GuestAt, 0)
+
 	// A failed source reports its error and keeps its previous data.
 	f.Set(func() { f.XML = "<domain>" })
 	broken, err := c.Read(t.Context(), d, s, time.Unix(2, 0))
 	if err != nil || broken.Domain.Err == nil || len(broken.Domain.Guest) != 1 {
 		t.Errorf("%+v, %v: want the XML's error and the guest's data", broken, err)
 	}
+
 	f.Set(func() {
 		f.XML = libvirttest.XML("ns_vm", "connected")
 		f.Guest = func(bool) ([]byte, uint32) { return libvirttest.Failure(86, "agent not responding"), statusError }
@@ -237,6 +244,7 @@ func TestRead(t *testing.T) {
 	if err != nil || mute.Domain.GuestErr == nil || mute.Domain.Agent != vmistatus.AgentSilent || len(mute.Domain.Guest) != 1 || !mute.GuestAt.Equal(time.Unix(1, 0)) {
 		t.Errorf("%+v, %v: want the agent's error and its last answer", mute, err)
 	}
+
 	f.Set(func() { f.State = 3 })
 	before := f.AgentCalls()
 	paused, err := c.Read(t.Context(), d, s, time.Unix(4, 0))
@@ -367,7 +375,7 @@ func TestIdle(t *testing.T) {
 			t.Fatal(err)
 		}
 		if s, err := c.Read(t.Context(), d, Snapshot{}, time.Unix(1, 0)); err != nil || s.Domain.Agent != vmistatus.AgentConnected {
-			t.Errorf("%+v, %v", s, err)
+			t.Errorf("Read() = %+v, %v; want a connected guest agent", s, err)
 		}
 		c.Idle()
 		c.Idle()

@@ -140,7 +140,7 @@ func TestLauncherHonorsContext(t *testing.T) {
 	cancel()
 	conn, err := Launcher{Processes: NewProcesses(dir), Pod: podUID}.Dial(ctx)
 	if !errors.Is(err, context.Canceled) {
-		t.Errorf("%v, %v", conn, err)
+		t.Errorf("got %v, %v; want context.Canceled", conn, err)
 	}
 }
 

@@ -15,6 +15,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/internal/vm/libvirttest"
 	"github.com/weftnet/weft/vmistatus"
 )
@@ -102,6 +104,7 @@ func TestGuestDataExpires(t *testing.T) {
 		if s := latest(); s.Domain == nil || s.Domain.Agent != vmistatus.AgentConnected {
 			t.Fatalf("%+v, want an agent", s)
 		}
+
 		// The guest agent disconnects: its data becomes stale, then is dropped.
 		f.Set(func() { f.XML = libvirttest.XML("ns_vm", "disconnected") })
 		f.SendEvent()
@@ -113,6 +116,7 @@ func TestGuestDataExpires(t *testing.T) {
 		if s := latest(); s.Domain.Agent != vmistatus.AgentDisconnected {
 			t.Errorf("agent gone for long: %v", s.Domain.Agent)
 		}
+
 		// It reconnects.
 		f.Set(func() { f.XML = libvirttest.XML("ns_vm", "connected") })
 		f.SendEvent()
@@ -120,26 +124,34 @@ func TestGuestDataExpires(t *testing.T) {
 		if s := latest(); s.Domain.Agent != vmistatus.AgentConnected {
 			t.Errorf("agent back: %v", s.Domain.Agent)
 		}
+
 		// A paused VM keeps its guest data indefinitely.
 		f.Set(func() { f.State = 3 })
 		f.SendEvent()
 		time.Sleep(time.Hour)
-		if s := latest(); s.State != Paused || s.Domain.Agent != vmistatus.AgentSilent || time.Since(s.At) > defaultSlow || time.Since(s.Asked) < time.Hour {
-			t.Errorf("paused: %v %v, looked at %v, asked %v", s.State, s.Domain.Agent, s.At, s.Asked)
-		}
+		s := latest()
+		assert.Equal(t, Paused, s.State, "while paused")
+		assert.Equal(t, vmistatus.AgentSilent, s.Domain.Agent, "while paused")
+		assert.LessOrEqual(t, time.Since(s.At), defaultSlow, "while paused")
+		assert.GreaterOrEqual(t, time.Since(s.Asked), time.Hour, "while paused")
+
 		f.Set(func() { f.State = 1 })
 		f.SendEvent()
 		time.Sleep(2 * debounce)
 		// libvirt stops.
 		f.Set(func() { f.Silent, f.State = true, 0 })
 		f.Drop()
-		if s := latest(); s.Err == nil || s.Domain.Err == nil || s.Domain.Agent != vmistatus.AgentSilent || len(s.Domain.Guest) != 1 {
-			t.Errorf("libvirt just gone: %+v", s)
-		}
+		s = latest()
+		assert.Error(t, s.Err, "just after libvirt ended")
+		assert.Error(t, s.Domain.Err, "just after libvirt ended")
+		assert.Equal(t, vmistatus.AgentSilent, s.Domain.Agent, "just after libvirt ended")
+		assert.Len(t, s.Domain.Guest, 1, "just after libvirt ended")
+
 		time.Sleep(defaultGrace + time.Second)
 		if s := latest(); s.Domain.Agent != vmistatus.AgentDisconnected {
 			t.Errorf("libvirt gone for long: %v", s.Domain.Agent)
 		}
+
 		f.Set(func() { f.Silent, f.State = false, 1 })
 		time.Sleep(lastRetry)
 		if s := latest(); s.Err != nil || s.Domain.Err != nil || s.Domain.Agent != vmistatus.AgentConnected {
@@ -431,7 +443,7 @@ func TestHasAddress(t *testing.T) {
 		"SR-IOV with an unknown MAC": {vmistatus.Domain{HostDevices: []vmistatus.HostDevice{{Name: "sr"}}, Guest: []vmistatus.GuestInterface{nic("10.0.0.5")}}, true},
 	} {
 		if got := (Snapshot{Domain: &c.domain}).hasAddress(); got != c.want {
-			t.Errorf("%s: %v", name, got)
+			t.Errorf("%s: hasAddress() = %t, want %t", name, got, c.want)
 		}
 	}
 }

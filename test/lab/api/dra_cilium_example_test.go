@@ -14,6 +14,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	resourceapi "k8s.io/api/resource/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -101,13 +103,17 @@ func wantExampleAttributes(t *testing.T, n *draNode) {
 	if len(all) != 1 {
 		t.Fatalf("%d slices", len(all))
 	}
+
 	spec := all[0].Spec
-	if spec.Driver != draDriver || spec.Pool.Name != n.name+"/sriov-pool" || spec.Pool.ResourceSliceCount != 1 || spec.NodeName == nil || *spec.NodeName != n.name {
-		t.Errorf("slice %+v", spec)
-	}
+	assert.Equal(t, draDriver, spec.Driver)
+	assert.Equal(t, n.name+"/sriov-pool", spec.Pool.Name)
+	assert.Equal(t, 1, spec.Pool.ResourceSliceCount)
+	require.NotNil(t, spec.NodeName)
+	assert.Equal(t, n.name, *spec.NodeName)
 	if owners := all[0].OwnerReferences; len(owners) != 1 || owners[0].Kind != "Node" || owners[0].Name != n.name {
 		t.Errorf("owners %+v", owners)
 	}
+
 	text := func(s string) resourceapi.DeviceAttribute { return resourceapi.DeviceAttribute{StringValue: &s} }
 	want := map[resourceapi.QualifiedName]resourceapi.DeviceAttribute{
 		"pool": text("sriov-pool"), "deviceManager": text("sr-iov"), "driver": text("mlx5_corevf"), "vendor": text("0x15b3"), "deviceID": text("0x10ca"),

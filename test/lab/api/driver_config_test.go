@@ -35,7 +35,7 @@ func driverConfig(t *testing.T, kind, name, spec string) *unstructured.Unstructu
 	t.Helper()
 	var parsed map[string]any
 	if err := yaml.Unmarshal([]byte(spec), &parsed); err != nil {
-		t.Fatalf("%s: %v", spec, err)
+		t.Fatalf("parse %s: %v", spec, err)
 	}
 	return &unstructured.Unstructured{Object: map[string]any{
 		"apiVersion": "cilium.io/v2alpha1", "kind": kind, "metadata": map[string]any{"name": name}, "spec": parsed,
@@ -61,7 +61,7 @@ func TestDriverConfigAccepted(t *testing.T) {
 		"defaults": `{driverName: "", draRegistrationTimeout: 0}`,
 	} {
 		if _, err := resource.Create(t.Context(), driverConfig(t, nodeConfigKind, "lab-"+name, spec), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}); err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("the API server refuses %s: %v", name, err)
 		}
 	}
 }
@@ -128,7 +128,7 @@ func TestDriverClusterConfig(t *testing.T) {
 		`{nodeSelector: {matchLabels: {node-role: sriov-worker}, matchExpressions: [{key: a, operator: NotIn, values: [b]}, {key: c, operator: DoesNotExist}]}, spec: {}}`,
 	} {
 		if _, err := resource.Create(t.Context(), driverConfig(t, clusterConfigKind, "lab-accepted", spec), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}); err != nil {
-			t.Errorf("%s: %v", spec, err)
+			t.Errorf("the API server refuses %s: %v", spec, err)
 		}
 	}
 	for spec, want := range map[string][]string{
@@ -187,16 +187,22 @@ func TestDriverConfigStatus(t *testing.T) {
 		want                                []string
 	}{
 		{
-			nodeConfigs, nodeConfigKind, "ndnc", `{}`,
-			`{"conditions":[{"type":"Accepted","status":"True","reason":"Valid","message":"","lastTransitionTime":"2026-01-02T03:04:05Z"},
+			resource: nodeConfigs,
+			kind:     nodeConfigKind,
+			short:    "ndnc",
+			spec:     `{}`,
+			status: `{"conditions":[{"type":"Accepted","status":"True","reason":"Valid","message":"","lastTransitionTime":"2026-01-02T03:04:05Z"},
 			  {"type":"Ready","status":"False","reason":"PFMissing","message":"ens9f0","lastTransitionTime":"2026-01-02T03:04:05Z"}]}`,
-			[]string{"NAME ACCEPTED READY AGE", "lab-status True False"},
+			want: []string{"NAME ACCEPTED READY AGE", "lab-status True False"},
 		},
 		{
-			clusterConfigs, clusterConfigKind, "ndcc", `{spec: {}}`,
-			`{"nodeCount":3,"nodes":["a","b","c"],"observedGeneration":1,"conditions":[{"type":"cilium.io/ConflictingClusterConfiguration","status":"True",
+			resource: clusterConfigs,
+			kind:     clusterConfigKind,
+			short:    "ndcc",
+			spec:     `{spec: {}}`,
+			status: `{"nodeCount":3,"nodes":["a","b","c"],"observedGeneration":1,"conditions":[{"type":"cilium.io/ConflictingClusterConfiguration","status":"True",
 			  "reason":"configurationConflict","message":"","lastTransitionTime":"2026-01-02T03:04:05Z"}]}`,
-			[]string{"NAME NODES CONFLICTING AGE", "lab-status 3 True"},
+			want: []string{"NAME NODES CONFLICTING AGE", "lab-status 3 True"},
 		},
 	} {
 		resource := driverConfigs(t, c.resource)
@@ -210,6 +216,7 @@ func TestDriverConfigStatus(t *testing.T) {
 				t.Error(err)
 			}
 		}()
+
 		apply := `{"apiVersion":"cilium.io/v2alpha1","kind":"` + c.kind + `","metadata":{"name":"lab-status"},"status":` + c.status + `}`
 		got, err := resource.Patch(t.Context(), "lab-status", types.ApplyPatchType, []byte(apply), metav1.PatchOptions{FieldManager: "weft-test", Force: new(true)}, "status")
 		if err != nil {
@@ -218,6 +225,7 @@ func TestDriverConfigStatus(t *testing.T) {
 		if got.GetGeneration() != created.GetGeneration() {
 			t.Errorf("%s: the status counts as a change of the spec", c.kind)
 		}
+
 		out, err := lab.Cluster(t).Kubectl(t.Context(), "", "get", c.short, "lab-status")
 		if err != nil {
 			t.Fatal(err)

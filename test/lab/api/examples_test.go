@@ -37,7 +37,7 @@ func TestExamplesAreAccepted(t *testing.T) {
 		})
 		manifest := regexp.MustCompile(`(?m)^  namespace: .*`).ReplaceAllString(strings.Join(objects, "\n---\n"), "")
 		if _, err := lab.Cluster(t).Kubectl(t.Context(), manifest, "apply", "--dry-run=server", "--namespace="+namespace, "--filename=-"); err != nil {
-			t.Errorf("%s: %v", file, err)
+			t.Errorf("the API server refuses %s: %v", file, err)
 		}
 	}
 }

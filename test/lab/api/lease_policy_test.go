@@ -142,6 +142,7 @@ func (r *policyRig) changes(t *testing.T) {
 	markShared := func(l *lease.Lease) { l.Labels[v1alpha1.SharedLabel] = "" }
 	giveClaim := func(l *lease.Lease) { l.Spec.Claim = &lease.Reference{Namespace: "default", Name: "vm", UID: "1"} }
 	owners := []metav1.OwnerReference{{APIVersion: "v1", Kind: "Node", Name: "gone", UID: "gone"}}
+
 	for name, c := range map[string]struct {
 		writer  *lease.API
 		nodes   []string
@@ -149,30 +150,88 @@ func (r *policyRig) changes(t *testing.T) {
 		change  func(*lease.Lease) // nil deletes the lease
 		denial  string
 	}{
-		"A deletes its lease":       {r.a, []string{a}, false, nil, ""},
-		"A deletes B's lease":       {r.a, []string{b}, false, nil, holders},
-		"A deletes a shared lease":  {r.a, []string{a, b}, false, nil, holders},
-		"A deletes a claimed lease": {r.a, nil, true, nil, "may not delete the lease of an IPAMClaim"},
-		"an administrator deletes":  {r.admin, []string{b}, true, nil, ""},
-		"A joins an idle claim":     {r.a, nil, true, heldByNodes(a), ""},
-		"A joins B's claim":         {r.a, []string{b}, true, heldByNodes(b, a), ""},
-		"A joins without a claim":   {r.a, []string{b}, false, heldByNodes(b, a), "only if it has an IPAMClaim"},
-		"A shares B's lease":        {r.a, []string{b}, false, markShared, "only if it has an IPAMClaim or is shared"},
-		"A leaves":                  {r.a, []string{a, b}, true, heldByNodes(b), ""},
-		"B leaves":                  {r.b, []string{a, b}, true, heldByNodes(a), ""},
-		"A leaves last":             {r.a, []string{a}, true, heldByNodes(), ""},
-		"A drops B's holder":        {r.a, []string{a, b}, true, heldByNodes(a), holders},
-		"A changes B's token":       {r.a, []string{b}, true, func(l *lease.Lease) { l.Spec.Holders[0].Token = "x" }, holders},
-		"A removes the claim":       {r.a, []string{a}, true, func(l *lease.Lease) { l.Spec.Claim = nil }, "may not change"},
-		"A claims its lease":        {r.a, []string{a}, false, giveClaim, ""},
-		"A claims B's lease":        {r.a, []string{a, b}, false, giveClaim, "may not change"},
-		"A claims an idle lease":    {r.a, nil, false, giveClaim, "may not change"},
-		"A replaces the claim":      {r.a, []string{a}, true, func(l *lease.Lease) { l.Spec.Claim.UID = "x" }, "may not change"},
-		"A changes the address":     {r.a, []string{a}, true, func(l *lease.Lease) { l.Spec.Address = "10.0.0.1" }, "may not change"},
-		"A adds an owner":           {r.a, []string{b}, true, func(l *lease.Lease) { l.OwnerReferences = owners }, "owners"},
-		"A removes B's label":       {r.a, []string{a, b}, true, unlabel(lease.NodeLabel(b)), "only the label"},
-		"B removes A's label":       {r.b, []string{a, b}, true, unlabel(lease.NodeLabel(a)), "only the label"},
-		"B removes the block":       {r.b, []string{b}, true, unlabel(v1alpha1.BlockLabel), "only the label"},
+		"A deletes its lease":       {writer: r.a, nodes: []string{a}},
+		"A deletes B's lease":       {writer: r.a, nodes: []string{b}, denial: holders},
+		"A deletes a shared lease":  {writer: r.a, nodes: []string{a, b}, denial: holders},
+		"A deletes a claimed lease": {writer: r.a, claimed: true, denial: "may not delete the lease of an IPAMClaim"},
+		"an administrator deletes":  {writer: r.admin, nodes: []string{b}, claimed: true},
+		"A joins an idle claim":     {writer: r.a, claimed: true, change: heldByNodes(a)},
+		"A joins B's claim":         {writer: r.a, nodes: []string{b}, claimed: true, change: heldByNodes(b, a)},
+		"A joins without a claim": {
+			writer: r.a,
+			nodes:  []string{b},
+			change: heldByNodes(b, a),
+			denial: "only if it has an IPAMClaim",
+		},
+		"A shares B's lease": {
+			writer: r.a,
+			nodes:  []string{b},
+			change: markShared,
+			denial: "only if it has an IPAMClaim or is shared",
+		},
+		"A leaves":           {writer: r.a, nodes: []string{a, b}, claimed: true, change: heldByNodes(b)},
+		"B leaves":           {writer: r.b, nodes: []string{a, b}, claimed: true, change: heldByNodes(a)},
+		"A leaves last":      {writer: r.a, nodes: []string{a}, claimed: true, change: heldByNodes()},
+		"A drops B's holder": {writer: r.a, nodes: []string{a, b}, claimed: true, change: heldByNodes(a), denial: holders},
+		"A changes B's token": {
+			writer:  r.a,
+			nodes:   []string{b},
+			claimed: true,
+			change:  func(l *lease.Lease) { l.Spec.Holders[0].Token = "x" },
+			denial:  holders,
+		},
+		"A removes the claim": {
+			writer:  r.a,
+			nodes:   []string{a},
+			claimed: true,
+			change:  func(l *lease.Lease) { l.Spec.Claim = nil },
+			denial:  "may not change",
+		},
+		"A claims its lease":     {writer: r.a, nodes: []string{a}, change: giveClaim},
+		"A claims B's lease":     {writer: r.a, nodes: []string{a, b}, change: giveClaim, denial: "may not change"},
+		"A claims an idle lease": {writer: r.a, change: giveClaim, denial: "may not change"},
+		"A replaces the claim": {
+			writer:  r.a,
+			nodes:   []string{a},
+			claimed: true,
+			change:  func(l *lease.Lease) { l.Spec.Claim.UID = "x" },
+			denial:  "may not change",
+		},
+		"A changes the address": {
+			writer:  r.a,
+			nodes:   []string{a},
+			claimed: true,
+			change:  func(l *lease.Lease) { l.Spec.Address = "10.0.0.1" },
+			denial:  "may not change",
+		},
+		"A adds an owner": {
+			writer:  r.a,
+			nodes:   []string{b},
+			claimed: true,
+			change:  func(l *lease.Lease) { l.OwnerReferences = owners },
+			denial:  "owners",
+		},
+		"A removes B's label": {
+			writer:  r.a,
+			nodes:   []string{a, b},
+			claimed: true,
+			change:  unlabel(lease.NodeLabel(b)),
+			denial:  "only the label",
+		},
+		"B removes A's label": {
+			writer:  r.b,
+			nodes:   []string{a, b},
+			claimed: true,
+			change:  unlabel(lease.NodeLabel(a)),
+			denial:  "only the label",
+		},
+		"B removes the block": {
+			writer:  r.b,
+			nodes:   []string{b},
+			claimed: true,
+			change:  unlabel(v1alpha1.BlockLabel),
+			denial:  "only the label",
+		},
 	} {
 		l := r.object(c.nodes...)
 		if c.claimed {
@@ -182,6 +241,7 @@ func (r *policyRig) changes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		if c.change == nil {
 			err = c.writer.Delete(t.Context(), l)
 		} else {
@@ -189,7 +249,7 @@ func (r *policyRig) changes(t *testing.T) {
 			_, err = c.writer.Update(t.Context(), l)
 		}
 		if err := deniedWith(err, c.denial); err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("the policy's verdict on %s: %v", name, err)
 		}
 	}
 }
@@ -228,7 +288,7 @@ func (r *policyRig) claimOwner(t *testing.T) {
 	for _, changed := range []lease.Claim{c.OwnedBy(owner("StatefulSet", "web")), c.OwnedBy(owner("Pod", "db")), c.OwnedBy(owner("VirtualMachine", "db")), moved} {
 		_, err := r.a.SetClaimOwner(t.Context(), changed)
 		if err := deniedWith(err, denial); err != nil {
-			t.Errorf("%v, %v: %v", changed.OwnerReferences, changed.Spec, err)
+			t.Errorf("the policy's verdict on the owners %v and the spec %v: %v", changed.OwnerReferences, changed.Spec, err)
 		}
 	}
 	if c, err = r.a.SetClaimOwner(t.Context(), c.OwnedBy(owner("StatefulSet", "db"))); err != nil {

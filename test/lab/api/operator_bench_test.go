@@ -33,6 +33,7 @@ func BenchmarkOperator(b *testing.B) {
 	for i := range configs {
 		w.config(fmt.Sprintf("config-%02d", i), fmt.Sprintf("{matchLabels: {role: %q}}", fmt.Sprint(i)))
 	}
+
 	for b.Loop() {
 		if err := w.nodes.DeleteCollection(b.Context(), metav1.DeleteOptions{}, metav1.ListOptions{}); err != nil {
 			b.Fatal(err)
@@ -46,10 +47,12 @@ func BenchmarkOperator(b *testing.B) {
 			pause(b, 100*time.Millisecond)
 		}
 		b.ReportMetric(time.Since(began).Seconds(), "first-s")
+
 		w.quiet(o)
 		busy := o.cpu()
 		pause(b, 10*time.Second)
 		b.ReportMetric((o.cpu()-busy).Seconds()/10*100, "idle-%cpu")
+
 		var took []time.Duration
 		watcher, err := w.nodes.Watch(b.Context(), metav1.ListOptions{})
 		if err != nil {
@@ -69,6 +72,7 @@ func BenchmarkOperator(b *testing.B) {
 			took = append(took, time.Since(changed))
 		}
 		watcher.Stop()
+
 		slices.Sort(took)
 		b.ReportMetric(float64(took[changes/2].Milliseconds()), "change-p50-ms")
 		b.ReportMetric(float64(took[changes*99/100].Milliseconds()), "change-p99-ms")

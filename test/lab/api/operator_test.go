@@ -15,6 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -38,9 +40,13 @@ func TestOperatorPriority(t *testing.T) {
 			"b-all has priority and selects the same nodes: n1")
 	w.wantEvent("a-role", "Conflicting")
 	out, err := lab.Cluster(t).Kubectl(t.Context(), "", "get", "ndcc", "--no-headers")
-	if lines := strings.Fields(out); err != nil || len(lines) != 6 || lines[0] != "a-role" || lines[1] != "True" || lines[3] != "b-all" || lines[4] != "2" {
-		t.Errorf("kubectl get ndcc: %q, %v", out, err)
-	}
+	lines := strings.Fields(out)
+	require.NoError(t, err)
+	require.Len(t, lines, 6)
+	assert.Equal(t, "a-role", lines[0])
+	assert.Equal(t, "True", lines[1])
+	assert.Equal(t, "b-all", lines[3])
+	assert.Equal(t, "2", lines[4])
 	w.delete(w.configs, "b-all")
 	w.want("n1", "a-role a-role", "n2", "none")
 	w.wantStatus("a-role", "1 [n1]; Accepted True Valid")
@@ -119,9 +125,9 @@ func TestOperatorDrift(t *testing.T) {
 		t.Fatal(err)
 	}
 	spec, _ := json.Marshal(object.Object["spec"])
-	if object.GetLabels()["mine"] != "1" || object.GetAnnotations()["mine"] != "2" || !strings.Contains(string(spec), `"draRegistrationTimeout":5`) {
-		t.Errorf("%v %v %s", object.GetLabels(), object.GetAnnotations(), spec)
-	}
+	assert.Equal(t, "1", object.GetLabels()["mine"])
+	assert.Equal(t, "2", object.GetAnnotations()["mine"])
+	assert.Contains(t, string(spec), `"draRegistrationTimeout":5`)
 	uid := object.GetUID()
 	w.delete(w.nodes, "n3")
 	inTime(t, "n3 is made again", func() error {

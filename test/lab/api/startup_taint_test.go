@@ -141,7 +141,7 @@ func TestStartupTaintPolicy(t *testing.T) {
 		remove + `,{"op":"add","path":"/metadata/finalizers","value":["example.com/keep"]}`:       otherField,
 	} {
 		if err := deniedWith(r.patch("taint-own", ops), denial); err != nil {
-			t.Errorf("%s: %v", ops, err)
+			t.Errorf("the policy's verdict on the patch %s: %v", ops, err)
 		}
 	}
 }

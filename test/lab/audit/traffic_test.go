@@ -54,7 +54,7 @@ func (w *wired) join(link, subnet string) {
 func (w *wired) in(pod int, script string) {
 	w.t.Helper()
 	if out, err := exec.CommandContext(w.t.Context(), "nsenter", fmt.Sprint("--target=", w.pids[pod]), "--net", "sh", "-c", script).CombinedOutput(); err != nil {
-		w.t.Fatalf("%s: %v: %s", script, err, out)
+		w.t.Fatalf("run %s: %v: %s", script, err, out)
 	}
 }
 

@@ -27,10 +27,11 @@ func TestArchive(t *testing.T) {
 	t.Cleanup(func() {
 		for _, args := range [][]string{{"images", "rm", "--sync", reference}, {"namespaces", "rm", namespace}} {
 			if out, err := ctr(args...); err != nil {
-				t.Errorf("%s: %v %s", args[0], err, out)
+				t.Errorf("ctr %s: %v %s", args[0], err, out)
 			}
 		}
 	})
+
 	if out, err := ctr("images", "import", archive); err != nil {
 		t.Fatalf("ctr images import: %v\n%s", err, out)
 	}
@@ -38,6 +39,7 @@ func TestArchive(t *testing.T) {
 		t.Fatalf("ctr images ls: %v\n%s", err, out)
 	}
 	r.step("imported")
+
 	for _, c := range []struct {
 		name, want string
 		args       []string

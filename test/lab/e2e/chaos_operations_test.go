@@ -335,7 +335,7 @@ func (c *chaos) deleteNode(n *lab.Node) {
 	}
 	cmd := exec.CommandContext(c.t.Context(), lab.Program(c.t, "weft"), "ipam", "release-node", n.Name, "--yes", "--kubeconfig", c.cp.Kubeconfig)
 	if out, err := cmd.CombinedOutput(); err != nil {
-		c.t.Fatalf("%v: %s", err, out)
+		c.t.Fatalf("weft ipam release-node: %v: %s", err, out)
 	}
 }
 

@@ -34,7 +34,7 @@ func (c *chaos) createMaster(n *lab.Node) {
 	script := fmt.Sprintf("ip link add to-%[1]s type veth peer name chaos1 netns %[2]d && ip link set to-%[1]s master chaos2 up", n.Name, n.PID())
 	// Only the host's PID namespace has both nodes.
 	if out, err := exec.CommandContext(c.t.Context(), "nsenter", "--target", strconv.Itoa(c.node.PID()), "--net", "sh", "-c", script).CombinedOutput(); err != nil {
-		c.t.Fatalf("%s: %v: %s", script, err, out)
+		c.t.Fatalf("run %s: %v: %s", script, err, out)
 	}
 	c.at(n).shell("ip link set chaos1 up")
 }

@@ -103,7 +103,7 @@ func (r *rig) withNICs(p *nics, name string, n int) []string {
 		}
 		call := fmt.Sprintf("%s/%s.%s.%s.ADD", nicCalls, name, id, link)
 		if err := json.Unmarshal([]byte(r.file(call)), &conf); err != nil {
-			r.t.Fatalf("%s: %v", call, err)
+			r.t.Fatalf("decode %s: %v", call, err)
 		}
 		if got := []string{conf.DeviceID, conf.PciBusID, conf.RuntimeConfig.DeviceID}; !slices.Equal(got, []string{given[i], given[i], given[i]}) {
 			r.t.Errorf("%s of pod %s got device %q, want %s of the allocation %q", link, name, got, given[i], given)

@@ -127,7 +127,7 @@ func (r *zoneRig) router() (forward func()) {
 	run := func(script string) {
 		out, err := exec.CommandContext(r.t.Context(), "nsenter", "--target", strconv.Itoa(router.Process.Pid), "--net", "sh", "-ec", script).CombinedOutput()
 		if err != nil {
-			r.t.Fatalf("%s: %v: %s", script, err, out)
+			r.t.Fatalf("run %s: %v: %s", script, err, out)
 		}
 	}
 	run("echo 0 >/proc/sys/net/ipv4/ip_forward")

@@ -105,7 +105,7 @@ func (r *machineRig) addressForKubeVirt(pod, vm string) string {
 		cmd.Stderr = r.t.Output()
 		out, err := cmd.Output()
 		if err != nil {
-			r.t.Fatalf("%s: %v", cmd, err)
+			r.t.Fatalf("run %s: %v", cmd, err)
 		}
 		return strings.TrimSpace(string(out))
 	}

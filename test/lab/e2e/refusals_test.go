@@ -91,7 +91,7 @@ func TestRefusedWrites(t *testing.T) {
 	r.kubectl("delete", "events", "--namespace="+agentNamespace, "--field-selector=reason=WriteRefused")
 }
 
-func (r *rig) wantQuoted(shell *lab.Shell, w refusedWrite) {
+func (r *rig) wantQuoted(shell lab.Shell, w refusedWrite) {
 	refusal := "the company forbids " + w.name
 	lab.Apply(r.t, fmt.Sprintf(refusingPolicy, w.name, w.operation, w.resource, cmp.Or(w.condition, "true"), cmp.Or(w.reason, metav1.StatusReasonForbidden)))
 	defer r.kubectl("delete", "validatingadmissionpolicybinding,validatingadmissionpolicy", w.name)

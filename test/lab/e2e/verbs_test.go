@@ -18,6 +18,8 @@ import (
 	"github.com/containernetworking/cni/pkg/types"
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/weftnet/weft/test/lab"
@@ -307,7 +309,7 @@ func (r *rig) weft(into any, args ...string) int {
 	}
 	err := cmd.Wait()
 	if errJSON := json.Unmarshal([]byte(out.String()), into); errJSON != nil {
-		r.t.Fatalf("%s: %v, %v: %s%s", strings.Join(args, " "), err, errJSON, out.String(), errs.String())
+		r.t.Fatalf("run %s: %v, %v: %s%s", strings.Join(args, " "), err, errJSON, out.String(), errs.String())
 	}
 	return cmd.ProcessState.ExitCode()
 }
@@ -332,10 +334,12 @@ func (r *rig) checkGet(weft string, pod *corev1.Pod) {
 		r.t.Fatalf("weft get pods: exit code %d, %+v", code, pods)
 	}
 	got := pods.Pods[0]
-	if got.Name != pod.Name || got.UID != string(pod.UID) || got.NetworkStatus.State != "written" || !got.Sandboxes[0].Finished ||
-		got.Sandboxes[0].ContainerID != r.containers()[pod.Name] {
-		r.t.Errorf("weft get pods: %+v", got)
-	}
+	assert.Equal(r.t, pod.Name, got.Name)
+	assert.Equal(r.t, string(pod.UID), got.UID)
+	assert.Equal(r.t, "written", got.NetworkStatus.State)
+	assert.True(r.t, got.Sandboxes[0].Finished, "got.Sandboxes[0].Finished")
+	assert.Equal(r.t, r.containers()[pod.Name], got.Sandboxes[0].ContainerID)
+
 	links := r.links(pod)
 	if len(got.Sandboxes[0].Attachments) != len(links) {
 		r.t.Errorf("weft get pods shows %d attachments, the kernel has %d", len(got.Sandboxes[0].Attachments), len(links))
@@ -346,6 +350,7 @@ func (r *rig) checkGet(weft string, pod *corev1.Pod) {
 			r.t.Errorf("weft get pods: %+v; the kernel has %+v", a, l)
 		}
 	}
+
 	var node struct {
 		State struct {
 			Name  string
@@ -359,10 +364,13 @@ func (r *rig) checkGet(weft string, pod *corev1.Pod) {
 	}
 	code := r.weft(&node, weft, "get", "node")
 	s := node.State
-	if code != 0 || s.Name != r.node.Name || !s.Ready || !s.Conf.Published || s.Conf.Primary != lab.PrimaryConf ||
-		s.Counts != (struct{ Records, HalfDone, Dead, Quarantined, PendingStatus int }{Records: 1}) {
-		r.t.Errorf("weft get node: exit code %d, %+v", code, s)
-	}
+	assert.Zero(r.t, code)
+	assert.Equal(r.t, r.node.Name, s.Name)
+	assert.True(r.t, s.Ready, "s.Ready")
+	assert.True(r.t, s.Conf.Published, "s.Conf.Published")
+	assert.Equal(r.t, lab.PrimaryConf, s.Conf.Primary)
+	assert.Equal(r.t, struct{ Records, HalfDone, Dead, Quarantined, PendingStatus int }{Records: 1}, s.Counts)
+
 	var networks struct {
 		Networks []struct {
 			Name, Problem string
@@ -391,16 +399,20 @@ func (r *rig) checkExplain(weft string) {
 	}
 	var healthy, broken plan
 	code := r.weft(&healthy, weft, "explain", "pod", r.ns+"/one")
-	if code != 0 || len(healthy.Pods) != 1 || !healthy.Pods[0].OK || len(healthy.Pods[0].Attachments) != 3 ||
-		healthy.Pods[0].Attachments[1].Network != r.ns+"/bridge" || healthy.Pods[0].Attachments[2].Interface != "net2" {
-		r.t.Errorf("weft explain: exit code %d, %+v", code, healthy)
-	}
+	assert.Zero(r.t, code)
+	require.Len(r.t, healthy.Pods, 1)
+	assert.True(r.t, healthy.Pods[0].OK, "healthy.Pods[0].OK")
+	require.Len(r.t, healthy.Pods[0].Attachments, 3)
+	assert.Equal(r.t, r.ns+"/bridge", healthy.Pods[0].Attachments[1].Network)
+	assert.Equal(r.t, "net2", healthy.Pods[0].Attachments[2].Interface)
 	r.create("waits", "bridge, absent")
 	r.event("waits", r.ns+"/absent") // the agent has now seen the pod
 	code = r.weft(&broken, weft, "explain", "pod", r.ns+"/waits")
-	if code != 1 || len(broken.Pods) != 1 || broken.Pods[0].OK || len(broken.Pods[0].Faults) == 0 || !strings.Contains(fmt.Sprint(broken.Pods[0].Faults), r.ns+"/absent") {
-		r.t.Errorf("weft explain of a pending pod: exit code %d, %+v", code, broken)
-	}
+	assert.Equal(r.t, 1, code)
+	require.Len(r.t, broken.Pods, 1)
+	assert.False(r.t, broken.Pods[0].OK, "broken.Pods[0].OK")
+	assert.NotEmpty(r.t, broken.Pods[0].Faults)
+	assert.Contains(r.t, fmt.Sprint(broken.Pods[0].Faults), r.ns+"/absent")
 	r.remove("waits")
 }
 
@@ -411,6 +423,7 @@ func (r *rig) checkDoctor(weft string) {
 		Checks []struct{ Check, Result, Text, Do string }
 	}
 	var healthy, broken checks
+
 	code := r.weft(&healthy, weft, "doctor")
 	for _, c := range healthy.Checks {
 		if c.Result == "fault" || c.Result == "warn" {
@@ -420,6 +433,7 @@ func (r *rig) checkDoctor(weft string) {
 	if code != 0 || len(healthy.Checks) < 10 {
 		r.t.Errorf("weft doctor on a healthy node: exit code %d, %d checks", code, len(healthy.Checks))
 	}
+
 	for _, args := range [][]string{{"mv", "/opt/cni/bin/macvlan", "/tmp/"}, nil, {"mv", "/tmp/macvlan", "/opt/cni/bin/"}} {
 		if args == nil {
 			code = r.weft(&broken, weft, "doctor")
@@ -435,7 +449,8 @@ func (r *rig) checkDoctor(weft string) {
 			faults = append(faults, c.Check+": "+c.Text)
 		}
 	}
-	if code != 1 || len(faults) != 1 || !strings.HasPrefix(faults[0], "plugins: ") || !strings.Contains(faults[0], "macvlan") {
-		r.t.Errorf("weft doctor of a node without macvlan: exit code %d, faults %q", code, faults)
-	}
+	assert.Equal(r.t, 1, code)
+	require.Len(r.t, faults, 1)
+	assert.Regexp(r.t, "^plugins: ", faults[0])
+	assert.Contains(r.t, faults[0], "macvlan")
 }

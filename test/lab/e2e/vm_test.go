@@ -84,8 +84,22 @@ func TestVirtualMachine(t *testing.T) {
 		}
 	}
 	want := []vmEntry{
-		{"default", nics[0].MAC, pod.Status.PodIP, "eth0", "domain, guest-agent", "up"},
-		{"red", nics[1].MAC, red, "eth1", "domain, guest-agent, multus-status", "up"},
+		{
+			Name:          "default",
+			MAC:           nics[0].MAC,
+			IP:            pod.Status.PodIP,
+			InterfaceName: "eth0",
+			InfoSource:    "domain, guest-agent",
+			LinkState:     "up",
+		},
+		{
+			Name:          "red",
+			MAC:           nics[1].MAC,
+			IP:            red,
+			InterfaceName: "eth1",
+			InfoSource:    "domain, guest-agent, multus-status",
+			LinkState:     "up",
+		},
 	}
 	r.wait("the status", func() error {
 		if d := cmp.Diff(want, r.vmStatus()); d != "" {

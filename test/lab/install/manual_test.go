@@ -23,7 +23,7 @@ func TestManual(t *testing.T) {
 	for _, script := range []string{build, releaseStep(t, "Build", nextVersion)} { // once for both clusters
 		t.Log("$", script)
 		if out, err := exec.CommandContext(t.Context(), asUser[0], asUser[1], "bash", "-ec", script).CombinedOutput(); err != nil {
-			t.Fatalf("%v\n%s", err, out)
+			t.Fatalf("run the manual's commands: %v\n%s", err, out)
 		}
 	}
 	_, image, _ := strings.Cut(build, "IMAGE_NAME=")

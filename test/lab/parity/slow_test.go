@@ -40,11 +40,13 @@ func TestSlowComponents(t *testing.T) {
 		config := fmt.Sprintf(`{"cniVersion":"1.0.0","name":%q,"type":"macvlan","master":"data","ipam":{"type":%q,"subnet":"10.80.%d.0/24"}}`, rails[i], slowIPAM, i)
 		lab.Apply(t, nadManifest(rails[i], config), "--server-side", "--validate=false")
 	}
+
 	nodes := []*node{weft, startMultus(t, bridged, prepareMultus(t))}
 	for _, n := range nodes {
 		_, err := n.Exec(t.Context(), "cp", "/opt/cni/bin/host-local", "/opt/cni/bin/"+slowIPAM)
 		must(t, err)
 	}
+
 	for _, s := range []slowness{
 		{title: "Slow IPAM plugin", pods: 1, networks: 8, plugin: slowIPAM, add: 13 * time.Second, del: 6 * time.Second},
 		{title: "Slow primary plugin", pods: 1, networks: 1, plugin: "bridge", add: 80 * time.Second, del: 50 * time.Second},
@@ -55,13 +57,14 @@ func TestSlowComponents(t *testing.T) {
 				t.Errorf("%s has no such row", guide)
 			}
 			s.begin(t, nodes)
+
 			var pods sync.WaitGroup
 			for _, n := range nodes {
 				for i := range s.pods {
 					pods.Go(func() {
 						name := fmt.Sprintf("slow%s-%d-%s", s.plugin, i, n.role)
 						if err := n.startAndStop(t.Context(), name, rails[:s.networks], s.add); err != nil {
-							t.Errorf("%s: %v", name, err)
+							t.Errorf("start and stop the pod %s: %v", name, err)
 						}
 					})
 				}

@@ -71,7 +71,7 @@ func TestArchive(t *testing.T) {
 	cmd.Dir, cmd.Stdin = dir, &out
 	text, err := cmd.CombinedOutput()
 	if err != nil {
-		t.Fatalf("%v: %s", err, text)
+		t.Fatalf("read the archive: %v: %s", err, text)
 	}
 	const want = "drwxr-xr-x a/b\n-rwxr-x--- a/b/file\nb/file\ntext"
 	if !strings.HasSuffix(string(text), want) {

@@ -174,13 +174,14 @@ func (s scenes) record(t *testing.T, namespace string) {
 	t.Helper()
 	out, err := weft(t, "vmi", "record", namespace+"/"+name, "--socket", s.agent.socket)
 	if err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("record the bundle: %v: %s", err, out)
 	}
 	for _, part := range []string{"domainXML", "guestAgent", "virt-launcher-" + name} {
 		if !strings.Contains(out, part) {
 			t.Errorf("the bundle has no %s:\n%s", part, out)
 		}
 	}
+
 	shown, err := s.agent.get(t)()
 	if err != nil {
 		t.Fatal(err)
@@ -188,6 +189,7 @@ func (s scenes) record(t *testing.T, namespace string) {
 	if d := cmp.Diff(shown.Interfaces, replayed(t, out)); d != "" {
 		t.Errorf("the replayed status differs (-shown +replayed):\n%s", d)
 	}
+
 	out, err = weft(t, "vmi", "record", namespace+"/"+name, "--socket", s.agent.socket, "--anonymize")
 	if err != nil || strings.Contains(out, "10.244.0.9") {
 		t.Errorf("with pseudonyms (%v):\n%s", err, out)
@@ -196,6 +198,7 @@ func (s scenes) record(t *testing.T, namespace string) {
 	if d := cmp.Diff(shown.Interfaces, replayed(t, out), names); d != "" {
 		t.Errorf("with pseudonyms it gives another status (-shown +replayed):\n%s", d)
 	}
+
 	out, err = weft(t, "explain", "vmi", namespace+"/"+name, "--socket", s.agent.socket)
 	if !strings.Contains(out, "eth0") {
 		t.Errorf("explain output (%v):\n%s", err, out)

@@ -87,9 +87,9 @@ func TestAdoptedSandboxIsAlwaysCleanedUp(t *testing.T) {
 
 // If a reboot deletes the conflist, the runtime removes the old sandboxes and starts new ones without Weft.
 func TestEarlierBootIsCleanedUpOnceAPodWasAdopted(t *testing.T) {
-	for adopted, want := range map[bool][]journal.Key{true: {"w-eth0"}, false: {"old-eth0", "w-eth0"}} {
+	for adopted, want := range map[bool][]journal.Key{true: {"w-eth0"}, false: {"a-eth0", "w-eth0"}} {
 		synctest.Test(t, func(t *testing.T) {
-			n := newNode(applier.PodUnknown, true, "old-eth0")
+			n := newNode(applier.PodUnknown, true, "a-eth0")
 			n.records["w-eth0"].Body.Adopted = adopted
 			a := applier.New(applier.Options{Runner: n, Records: n, PodState: n.knows, CleanOnlyAdopted: true}, slog.New(slog.DiscardHandler))
 			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/containernetworking/cni/libcni"
+	"github.com/stretchr/testify/assert"
 
 	"github.com/weftnet/weft/internal/agent/cni/conflist"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
@@ -120,9 +121,11 @@ func (n *node) absent() {
 func TestNothingBeforeAllow(t *testing.T) {
 	n := newNode(t)
 	n.write("10-a.conflist", confA)
-	if st := n.pass(0); st.Published || st.PrimaryErr != nil || st.Err != nil || st.Primary != n.at("10-a.conflist") {
-		t.Errorf("status %+v", st)
-	}
+	st := n.pass(0)
+	assert.False(t, st.Published, "st.Published")
+	assert.NoError(t, st.PrimaryErr)
+	assert.NoError(t, st.Err)
+	assert.Equal(t, n.at("10-a.conflist"), st.Primary)
 	n.absent()
 	n.pub.Allow()
 	n.want(n.pass(time.Second), "10-a.conflist", confA, nil)
@@ -308,9 +311,9 @@ func TestOwnOutput(t *testing.T) {
 	n.write("10-a.conflist", confA)
 	n.must(os.Rename(n.at("06-multus.conf"), n.at("00-multus.conf")))
 	st := n.pass(time.Minute)
-	if !st.Published || st.PrimaryErr != nil || st.Err == nil || !strings.Contains(st.Err.Error(), "00-multus.conf") {
-		t.Errorf("status %+v", st)
-	}
+	assert.True(t, st.Published, "st.Published")
+	assert.NoError(t, st.PrimaryErr)
+	assert.ErrorContains(t, st.Err, "00-multus.conf")
 	if p := n.own(); string(p.Primary) != confA {
 		t.Errorf("primary %q", p.Primary)
 	}

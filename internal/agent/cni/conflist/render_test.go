@@ -11,6 +11,8 @@ import (
 
 	"github.com/containernetworking/cni/libcni"
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/agent/cni/conflist"
 	"github.com/weftnet/weft/internal/cni/netconf"
@@ -69,6 +71,7 @@ func TestRenderKeys(t *testing.T) {
 		"logOptions": json.RawMessage(`{"maxAge": 1}`), "strict": json.RawMessage(`null`), "timeout": json.RawMessage(`"30s"`),
 		"defaultNetworks": json.RawMessage(`["a"]`), "auxiliaryCNIChainName": json.RawMessage(`"aux"`),
 	}
+
 	b, err := conflist.Render(o, []byte(` {"type":"ptp","name":"p","capabilities":{"mac":true}} `))
 	if err != nil {
 		t.Fatal(err)
@@ -78,9 +81,11 @@ func TestRenderKeys(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if list.Name != "p" || list.CNIVersion != "1.1.0" || len(list.Plugins) != 1 || !list.Plugins[0].Network.Capabilities["mac"] {
-		t.Errorf("libcni reads %+v", list)
-	}
+	assert.Equal(t, "p", list.Name)
+	assert.Equal(t, "1.1.0", list.CNIVersion)
+	require.Len(t, list.Plugins, 1)
+	assert.True(t, list.Plugins[0].Network.Capabilities["mac"], `list.Plugins[0].Network.Capabilities["mac"]`)
+
 	var got map[string]any
 	if err := json.Unmarshal(list.Plugins[0].Bytes, &got); err != nil {
 		t.Fatal(err)
@@ -117,6 +122,7 @@ func TestValidate(t *testing.T) {
 	if err := options().Validate(); err != nil {
 		t.Fatal(err)
 	}
+
 	o := conflist.Options{
 		ConfName: "x/00-weft.conf", PrimaryConf: "10.conf", StateDir: "state", BinDir: "bin",
 		Extra: map[string]json.RawMessage{},
@@ -128,6 +134,7 @@ func TestValidate(t *testing.T) {
 		o.Extra[k] = json.RawMessage(`true`)
 	}
 	o.Extra["strict"] = json.RawMessage(`tru`)
+
 	err := o.Validate()
 	if err == nil {
 		t.Fatal("got no error")
@@ -146,6 +153,7 @@ func TestValidate(t *testing.T) {
 			t.Errorf("no error names %s:\n%s", k, err)
 		}
 	}
+
 	for name, change := range map[string]func(*conflist.Options){
 		"namespaceIsolation": func(o *conflist.Options) {
 			o.Extra = map[string]json.RawMessage{"namespaceIsolation": json.RawMessage(`"yes"`)}
@@ -157,7 +165,7 @@ func TestValidate(t *testing.T) {
 		o := options()
 		change(&o)
 		if err := o.Validate(); err == nil || !strings.Contains(err.Error(), name) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got the error %v, want one that names it", name, err)
 		}
 	}
 }

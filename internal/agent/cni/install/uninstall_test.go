@@ -21,6 +21,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
 
 	"github.com/weftnet/weft/internal/agent/cni/conflist"
 	"github.com/weftnet/weft/internal/agent/cni/install"
@@ -189,7 +190,7 @@ func TestUninstallRefuses(t *testing.T) {
 	err = h.uninstall(false)
 	attached, ok := errors.AsType[*install.InUseError](err)
 	if !ok || len(attached.Records) != 25 {
-		t.Fatalf("%v", err)
+		t.Fatalf("got the error %v, want one that lists 25 attachments", err)
 	}
 	for _, want := range []string{"25 sandboxes are", "default/pod-00 (c-pod-00-eth0)", "and 5 more"} {
 		if !strings.Contains(err.Error(), want) {
@@ -220,7 +221,7 @@ func TestUninstallForce(t *testing.T) {
 			h.add("pod-b")
 			breakNode(h)
 			if err := h.uninstall(true); err != nil {
-				t.Fatalf("%v\n%s", err, &h.out)
+				t.Fatalf("uninstall --force: %v\n%s", err, &h.out)
 			}
 			h.clean()
 			want := []string{"ADD c-pod-a eth0", "ADD c-pod-b eth0", "DEL c-pod-a eth0", "DEL c-pod-b eth0"}
@@ -242,9 +243,8 @@ func TestUninstallForceFails(t *testing.T) {
 	must(t, err)
 	h.add("pod-a")
 	err = h.uninstall(true)
-	if err == nil || !strings.Contains(err.Error(), "default/pod-a") || !strings.Contains(err.Error(), "address is stuck") {
-		t.Errorf("%v", err)
-	}
+	assert.ErrorContains(t, err, "default/pod-a")
+	assert.ErrorContains(t, err, "address is stuck")
 	h.untouched(before)
 	if err := h.uninstall(false); err == nil {
 		t.Error("uninstalled with a record left")
@@ -262,7 +262,7 @@ func TestUninstallForceUnreadable(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := h.uninstall(true); err != nil {
-		t.Fatalf("%v\n%s", err, &h.out)
+		t.Fatalf("uninstall --force: %v\n%s", err, &h.out)
 	}
 	if got := h.calls(); !slices.Contains(got, "DEL c-pod-a eth0") {
 		t.Errorf("calls %q", got)
@@ -297,7 +297,7 @@ func TestUninstallWithRunningAgent(t *testing.T) {
 	must(t, err)
 	h.AgentSocket = "" // it is in the conf
 	if err := h.uninstall(true); err == nil || !strings.Contains(err.Error(), "an agent is listening") {
-		t.Errorf("%v", err)
+		t.Errorf("got the error %v, want one that says that an agent is listening", err)
 	}
 	h.untouched(before)
 	must(t, l.Close())
@@ -378,23 +378,25 @@ func TestUninstallAfterAnotherName(t *testing.T) {
 			must(t, os.WriteFile(former, b, 0o600))
 			byHand := h.ConfDir + "/90-mine.conflist"
 			must(t, os.WriteFile(byHand, []byte(`{"cniVersion":"1.1.0","name":"weft","plugins":[{"type":"weft-cni","delegates":[{"cniVersion":"1.0.0","name":"a","type":"pa"}]}]}`), 0o600))
+
 			before := tree(t, h.dir)
 			if _, ok := errors.AsType[*install.InUseError](h.uninstall(false)); !ok {
 				t.Error("not refused for the pod")
 			}
 			h.StateDir += "-2"
 			if err := h.uninstall(true); err == nil || !strings.Contains(err.Error(), "05-weft.conflist: stateDir is ") {
-				t.Errorf("%v", err)
+				t.Errorf("got the error %v, want one about the stateDir of 05-weft.conflist", err)
 			}
 			h.StateDir = strings.TrimSuffix(h.StateDir, "-2")
 			if d := cmp.Diff(before, tree(t, h.dir)); d != "" || h.out.Len() > 0 {
 				t.Errorf("changed: %s%s", d, &h.out)
 			}
+
 			if killed {
 				must(t, os.Rename(former, h.ConfDir+"/.05-weft.conflist.uninstall"))
 			}
 			if err := h.uninstall(true); err != nil {
-				t.Fatalf("%v\n%s", err, &h.out)
+				t.Fatalf("uninstall --force: %v\n%s", err, &h.out)
 			}
 			must(t, os.Remove(byHand))
 			h.clean()
@@ -415,11 +417,11 @@ func TestUninstallForceFailsAfterAnotherName(t *testing.T) {
 	must(t, os.WriteFile(former, b, 0o600))
 	h.add("pod-a")
 	if err := h.uninstall(true); err == nil || !strings.Contains(err.Error(), "address is stuck") {
-		t.Errorf("%v", err)
+		t.Errorf("got the error %v, want the plugin's: address is stuck", err)
 	}
 	h.untouched(b)
 	if got, err := os.ReadFile(former); err != nil || !bytes.Equal(got, b) {
-		t.Errorf("%q, %v", got, err)
+		t.Errorf("the former conflist is %q, %v; want %q", got, err, b)
 	}
 }
 
@@ -448,7 +450,7 @@ func TestUninstallForeign(t *testing.T) {
 	must(t, os.WriteFile(h.published(), []byte(other), 0o600))
 	must(t, h.uninstall(false))
 	if b, err := os.ReadFile(h.published()); err != nil || string(b) != other {
-		t.Errorf("%q, %v", b, err)
+		t.Errorf("the other program's conflist is %q, %v; want %q", b, err, other)
 	}
 	if _, err := os.Stat(h.StateDir + "/other"); err != nil {
 		t.Error(err)
@@ -528,7 +530,7 @@ func TestUninstallWhileAgentRestarts(t *testing.T) {
 		must(t, os.WriteFile(h.published(), before, 0o600))
 	})))
 	if err == nil || !strings.Contains(err.Error(), "an agent is listening") {
-		t.Errorf("%v", err)
+		t.Errorf("got the error %v, want one that says that an agent is listening", err)
 	}
 	h.untouched(before)
 }

@@ -30,9 +30,10 @@ func BenchmarkBusyHost(b *testing.B) {
 		cmd := exec.Command("ip", "-batch", "-")
 		cmd.Stdin = strings.NewReader(commands)
 		if out, err := cmd.CombinedOutput(); err != nil {
-			b.Fatalf("%v: %s", err, out)
+			b.Fatalf("change the host's links: %v: %s", err, out)
 		}
 	}
+
 	var create strings.Builder
 	var bases []recordwatch.Base
 	for i := range 1000 {
@@ -43,11 +44,13 @@ func BenchmarkBusyHost(b *testing.B) {
 	}
 	ip(create.String())
 	defer ip("link del group 1\n")
+
 	n := newNode(bases...)
 	ctx, stop := context.WithCancel(b.Context())
 	var group sync.WaitGroup
 	group.Go(func() { _ = n.Run(ctx) })
 	<-n.Watcher.Synced()
+
 	tick := time.NewTicker(time.Second / 2)
 	defer tick.Stop()
 	before := cpuTime(b)
@@ -56,6 +59,7 @@ func BenchmarkBusyHost(b *testing.B) {
 		<-tick.C
 	}
 	b.ReportMetric(1000*(cpuTime(b)-before).Seconds()/b.Elapsed().Seconds(), "millicores")
+
 	stop()
 	if group.Wait(); len(n.State().links) != len(bases) || len(n.events) > 0 {
 		b.Errorf("%d interfaces are watched and the events are %q, want %d and none", len(n.State().links), n.events, len(bases))

@@ -22,6 +22,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
 	"github.com/weftnet/weft/internal/cni/cnierr"
@@ -210,6 +212,7 @@ func TestRealAdd(t *testing.T) {
 	n := newNode(t)
 	n.write("devinfo/dp/ex.com-vf-vf1-device.json", `{"type":"pci","version":"1.1.0","pci":{"pci-address":"0000:00:01.1"}}`)
 	n.set("a", func(p *pod) { *p = pod{uid: "uid-a", annotation: "[" + foreignText + "]"} })
+
 	if out, ok := n.run("ADD", "a", asks); !ok {
 		t.Fatal(out)
 	}
@@ -234,24 +237,25 @@ func TestRealAdd(t *testing.T) {
 	}
 	eventually.True(t, "the record is finished", func() bool { return n.Counts() == recordwatch.Counts{Records: 1, Finished: 1} })
 	eventually.True(t, "nothing waits", func() bool { pending, _ := n.Lag(); return pending == 0 })
+
 	if out, ok := n.run("ADD", "a", asks); !ok { // repeated
 		t.Error(out)
 	}
 	if n.written() != 1 || n.asked != 1 || n.annotation("a") != annotation {
 		t.Errorf("%d writes, %d calls", n.written(), n.asked)
 	}
+
 	if out, ok := n.run("DEL", "a", asks); !ok {
 		t.Error(out)
 	}
 	eventually.True(t, "the record is gone", func() bool { return n.Counts() == recordwatch.Counts{} })
+
 	var timed []string
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, x := range n.times {
 		timed = append(timed, fmt.Sprintf("%s %s %v", x.Verb, x.Plugin, x.Failed))
-		if x.Duration <= 0 {
-			t.Errorf("%+v", x)
-		}
+		assert.Positive(t, x.Duration)
 	}
 	if d := cmp.Diff([]string{"ADD pa false", "ADD pb false", "ADD  false", "DEL pb false", "DEL pa false", "DEL  false"}, timed); d != "" {
 		t.Error(d)
@@ -288,9 +292,10 @@ func TestRealFailure(t *testing.T) {
 		t.Errorf("ADD answers %s", out)
 	}
 	eventually.True(t, "the record is gone", func() bool { return n.Counts() == recordwatch.Counts{} })
-	if len(n.events) != 1 || n.events[0].Reason != planner.ReasonFailed || !strings.Contains(n.events[0].Message, "no more of these") || n.asked != 0 {
-		t.Errorf("events %+v, %d writes", n.events, n.asked)
-	}
+	require.Len(t, n.events, 1)
+	assert.Equal(t, planner.ReasonFailed, n.events[0].Reason)
+	assert.Contains(t, n.events[0].Message, "no more of these")
+	assert.Zero(t, n.asked)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !slices.ContainsFunc(n.times, func(x recordwatch.Timing) bool { return x.Verb == "ADD" && x.Plugin == "pb" && x.Failed }) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
 
 	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/planner"
@@ -47,9 +48,11 @@ func TestStatusBeforeStart(t *testing.T) {
 			synctest.Wait()
 			start := time.Now()
 			res := r.Report(r.t.Context(), reportOf(s))
-			if res.Done != (c.networks == 1) || !res.Done && !retryLater(res, c.err.Error()) || time.Since(start) != c.wait {
-				t.Errorf("%s: error %+v after %v", name, res.Error, time.Since(start))
+			assert.Equal(t, c.networks == 1, res.Done, name)
+			if !res.Done {
+				assert.True(t, retryLater(res, c.err.Error()), name)
 			}
+			assert.Equal(t, c.wait, time.Since(start), name)
 			if synctest.Wait(); len(r.events) > 0 {
 				t.Errorf("%s: events %v without a status", name, r.events)
 			}

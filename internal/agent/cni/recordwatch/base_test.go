@@ -14,21 +14,34 @@ import (
 func TestBaseIsTheHostLinkThatAnInterfaceDependsOn(t *testing.T) {
 	const pair = `{"interfaces":[{"name":"br"},{"name":"veth1"},{"name":"net1","sandbox":"/ns"},{"name":"ifb1"}]}`
 	stacked, veth := &record.Link{Kind: "macvlan", Lower: 7}, &record.Link{Kind: "veth", Lower: 9}
+
 	for _, c := range []struct {
 		plugin, conf, result string
 		link                 *record.Link
 		want                 Base
 	}{
-		{"macvlan", `{"Master":"bond0"}`, `{}`, stacked, Base{Index: 7, Name: "bond0"}},
-		{"macvlan", `{}`, `{}`, stacked, Base{Index: 7}},
-		{"ipvlan", `{"master":"bond0"}`, `{}`, nil, Base{Name: "bond0"}},
-		{"macvlan", `{"master":"net1","linkInContainer":true}`, `{}`, stacked, Base{}},
-		{"bridge", `{"bridge":"br"}`, pair, veth, Base{Index: 9, Name: "veth1", Veth: true, Bridge: "br"}},
-		{"bridge", `{}`, pair, nil, Base{Name: "veth1", Veth: true, Bridge: "cni0"}},
-		{"ptp", `{}`, pair, nil, Base{Name: "veth1", Veth: true}},
-		{"ovs", `{"bridge":"br"}`, pair, veth, Base{Index: 9, Name: "veth1", Veth: true, Unrepairable: "ovs"}},
-		{"other", `{}`, `{"interfaces":[{"name":"net1","sandbox":"/ns"}]}`, veth, Base{}}, // the peer may be anywhere
-		{"sriov", `{"master":1}`, pair, &record.Link{Kind: "device"}, Base{}},
+		{plugin: "macvlan", conf: `{"Master":"bond0"}`, result: `{}`, link: stacked, want: Base{Index: 7, Name: "bond0"}},
+		{plugin: "macvlan", conf: `{}`, result: `{}`, link: stacked, want: Base{Index: 7}},
+		{plugin: "ipvlan", conf: `{"master":"bond0"}`, result: `{}`, want: Base{Name: "bond0"}},
+		{plugin: "macvlan", conf: `{"master":"net1","linkInContainer":true}`, result: `{}`, link: stacked, want: Base{}},
+		{
+			plugin: "bridge",
+			conf:   `{"bridge":"br"}`,
+			result: pair,
+			link:   veth,
+			want:   Base{Index: 9, Name: "veth1", Veth: true, Bridge: "br"},
+		},
+		{plugin: "bridge", conf: `{}`, result: pair, want: Base{Name: "veth1", Veth: true, Bridge: "cni0"}},
+		{plugin: "ptp", conf: `{}`, result: pair, want: Base{Name: "veth1", Veth: true}},
+		{
+			plugin: "ovs",
+			conf:   `{"bridge":"br"}`,
+			result: pair,
+			link:   veth,
+			want:   Base{Index: 9, Name: "veth1", Veth: true, Unrepairable: "ovs"},
+		},
+		{plugin: "other", conf: `{}`, result: `{"interfaces":[{"name":"net1","sandbox":"/ns"}]}`, link: veth, want: Base{}}, // the peer may be anywhere
+		{plugin: "sriov", conf: `{"master":1}`, result: pair, link: &record.Link{Kind: "device"}, want: Base{}},
 	} {
 		s := &record.Sandbox{Attachments: []record.Attachment{attached("net1", c.plugin, c.conf, c.result, c.link)}}
 		if got := basesOf(s)[0]; got != c.want {

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -511,9 +512,10 @@ func FuzzGiven(f *testing.F) {
 			return
 		}
 		for resource, ids := range devices.Merge(found) {
-			if resource == "" || len(ids) == 0 || slices.Contains(ids, "") || !slices.Equal(ids, found[resource]) {
-				t.Errorf("%q has %q", resource, found[resource])
-			}
+			assert.NotEmpty(t, resource, resource)
+			assert.NotEmpty(t, ids, resource)
+			assert.NotContains(t, ids, "", resource)
+			assert.Equal(t, found[resource], ids, resource)
 		}
 	})
 }

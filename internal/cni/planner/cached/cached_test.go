@@ -340,7 +340,7 @@ func TestReport(t *testing.T) {
 	web := planner.PodRef{Namespace: "default", Name: "web", UID: "u1"}
 	set := func(string) string { return "[]" }
 	if err := r.Annotate(t.Context(), web, plan.StatusAnnotation, set); err != nil || s.Annotation("default", "web", plan.StatusAnnotation) != "[]" {
-		t.Errorf("%v, %q", err, s.Annotation("default", "web", plan.StatusAnnotation))
+		t.Errorf("got the error %v and the annotation %q, want []", err, s.Annotation("default", "web", plan.StatusAnnotation))
 	}
 	web.UID = "u2"
 	if err := r.Annotate(t.Context(), web, plan.StatusAnnotation, set); code(err) != cnierr.TryLater || !strings.Contains(err.Error(), "the pod was replaced") {

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 )
@@ -147,9 +149,11 @@ kind: ReplicaSet
 metadata: {name: canary, ownerReferences: [{apiVersion: example.com/v1, kind: Rollout, name: canary}]}
 spec: {template: {metadata: {annotations: {k8s.v1.cni.cncf.io/networks: red}}}}
 `
+
 	var problems []string
 	set := &manifests.Set{Inspect: func(p manifests.Problem) { problems = append(problems, p.Place.String()+" "+p.Field) }}
 	set.Add("f.yaml", []byte(text))
+
 	var got []string
 	for _, p := range set.Pods {
 		const key = "k8s.v1.cni.cncf.io/networks"
@@ -162,9 +166,12 @@ spec: {template: {metadata: {annotations: {k8s.v1.cni.cncf.io/networks: red}}}}
 	if diff := cmp.Diff([]string{"f.yaml:23 metadata.annotations.a"}, problems); diff != "" {
 		t.Errorf("problems (-want +got):\n%s", diff)
 	}
+
 	set = &manifests.Set{}
 	set.Add("f.yaml", []byte(text))
-	if pod, err := set.Pod("shop", "deployment.web"); err != nil || pod.Annotations["k8s.v1.cni.cncf.io/networks"] != "blue" || len(set.Pods) != 3 || len(set.Warnings) != 1 {
-		t.Errorf("pod %v (%v), %d pods, warnings %v", pod, err, len(set.Pods), set.Warnings)
-	}
+	pod, err := set.Pod("shop", "deployment.web")
+	require.NoError(t, err)
+	assert.Equal(t, "blue", pod.Annotations["k8s.v1.cni.cncf.io/networks"])
+	assert.Len(t, set.Pods, 3)
+	assert.Len(t, set.Warnings, 1)
 }

@@ -9,6 +9,9 @@ import (
 	"strings"
 	"testing"
 	"unicode/utf16"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 )
 
 // Splitting a large list loses no item and keeps the line numbers.
@@ -50,9 +53,11 @@ func TestUTF16AndGenerateName(t *testing.T) {
 		data, err := binary.Append(nil, order, utf16.Encode([]rune("\ufeff"+doc+doc)))
 		s := &Set{}
 		s.Add("f", data)
-		if err != nil || len(s.Pods) != 2 || s.Pods[1].Name != "web-00002" || s.Pods[1].Place.Line != 6 || s.Pods[1].Annotations["a"] != "\U0001F600" {
-			t.Errorf("%v: pods %+v, warnings %v, %v", order, s.Pods, s.Warnings, err)
-		}
+		require.NoError(t, err, order)
+		require.Len(t, s.Pods, 2, order)
+		assert.Equal(t, "web-00002", s.Pods[1].Name, order)
+		assert.Equal(t, 6, s.Pods[1].Place.Line, order)
+		assert.Equal(t, "\U0001F600", s.Pods[1].Annotations["a"], order)
 	}
 }
 

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/cnierr"
@@ -124,8 +126,11 @@ func TestReportRefusals(t *testing.T) {
 		"a write that fails":     {report1(nil, made...), later, cnierr.TryLater, "cannot write network-status: pod default/web: is gone"},
 	} {
 		res := planner.Handle(t.Context(), c.req, func(*netconf.Conf) (planner.Source, error) { return c.src, nil }, Answer)
-		if res.Done || res.Error == nil || res.Error.Code != uint(c.code) || c.msg != "" && res.Error.Msg != c.msg {
-			t.Errorf("%s: answer %+v", name, res.Error)
+		assert.False(t, res.Done, name)
+		require.NotNil(t, res.Error, name)
+		assert.Equal(t, uint(c.code), res.Error.Code, name)
+		if c.msg != "" {
+			assert.Equal(t, c.msg, res.Error.Msg, name)
 		}
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"go.uber.org/goleak"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
@@ -141,7 +142,7 @@ func TestServe(t *testing.T) {
 	r.asks("a")
 	info, err := os.Lstat(path)
 	if err != nil || info.Mode() != fs0600|os.ModeSocket {
-		t.Errorf("%v %v", info, err)
+		t.Errorf("got the file %v, %v; want a socket with the mode 0600", info, err)
 	}
 	c, err := protocol.Dial(t.Context(), path) // several requests over one connection
 	if err != nil {
@@ -150,7 +151,7 @@ func TestServe(t *testing.T) {
 	defer c.Close()
 	for _, id := range []string{"b", "c"} {
 		if p, err := c.Plan(t.Context(), request(id), nil); err != nil || p.PodName != id {
-			t.Errorf("%v %v", p, err)
+			t.Errorf("Plan() = %v, %v; want the plan of %s", p, err, id)
 		}
 	}
 	if err := r.stop(); err != nil { // an idle connection must not block shutdown
@@ -182,6 +183,7 @@ func TestAnotherUser(t *testing.T) {
 	if err := os.Chmod(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	r := start(t, filepath.Join(dir, "agent.sock"), echo, func(s *Server) { s.mode = 0o666 })
 	as := func(uid uint32) string {
 		cmd := exec.CommandContext(t.Context(), program)
@@ -189,10 +191,11 @@ func TestAnotherUser(t *testing.T) {
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uid, Gid: uid}}
 		out, err := cmd.CombinedOutput()
 		if err != nil {
-			t.Fatalf("%v %s", err, out)
+			t.Fatalf("run as another user: %v %s", err, out)
 		}
 		return strings.TrimSpace(string(out))
 	}
+
 	if got := as(0); got != "cid1 <nil>" {
 		t.Errorf("root: %s", got)
 	}
@@ -203,6 +206,7 @@ func TestAnotherUser(t *testing.T) {
 	if logs := r.logs.String(); !strings.Contains(logs, "uid=65534") {
 		t.Error(logs)
 	}
+
 	if err := r.stop(); err != nil {
 		t.Fatal(err)
 	}
@@ -244,7 +248,7 @@ func TestCodeOfRefusal(t *testing.T) {
 	}
 	var res protocol.Response
 	if err := protocol.Read(them, &res); err != nil || res.Error == nil || res.Error.Code != uint(cnierr.Config) {
-		t.Errorf("%+v %v", res.Error, err)
+		t.Errorf("got the refusal %+v, %v; want the code %d", res.Error, err, cnierr.Config)
 	}
 	them.Close()
 	<-done
@@ -436,6 +440,7 @@ func TestDrain(t *testing.T) {
 					s.drain = 50 * time.Millisecond
 				}
 			})
+
 			type outcome struct {
 				pod string
 				err error
@@ -446,15 +451,20 @@ func TestDrain(t *testing.T) {
 				answer <- outcome{pod, err}
 			}()
 			<-arrived
+
 			stopped := make(chan error, 1)
 			go func() { stopped <- r.stop() }()
 			if patient {
 				eventually.True(t, "the socket to close", func() bool { return !listening(r.path) })
 				close(release)
 			}
+
 			got := <-answer
-			if patient && (got.pod != "a" || got.err != nil) || !patient && got.err == nil {
-				t.Errorf("answer %+v", got)
+			if patient {
+				assert.NoError(t, got.err)
+				assert.Equal(t, "a", got.pod)
+			} else {
+				assert.Error(t, got.err)
 			}
 			if err := <-stopped; err != nil {
 				t.Error(err)

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/weftnet/weft/internal/cni/netconf"
 )
 
@@ -72,9 +74,10 @@ func FuzzAnswer(f *testing.F) {
 		out, prev, err := c.parseResult(0, stdout)
 		if err != nil {
 			e, ok := err.(*Error) //nolint:errorlint // must not be wrapped
-			if !ok || e.Code == 0 || e.Plugin != "p" || out != nil {
-				t.Fatalf("error %#v, result %v", err, out)
-			}
+			require.True(t, ok, "got the error %v", err)
+			require.NotZero(t, e.Code)
+			require.Equal(t, "p", e.Plugin)
+			require.Nil(t, out)
 			if len(e.Msg) > maxText+8 && e.Err == nil || !utf8.ValidString(e.Msg) {
 				t.Fatalf("text of %d bytes, valid %v", len(e.Msg), utf8.ValidString(e.Msg))
 			}

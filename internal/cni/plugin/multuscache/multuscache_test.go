@@ -182,7 +182,7 @@ func TestLoadWithoutGoodResults(t *testing.T) {
 	} {
 		got, err := Load(write(t, map[string]string{id: file, "results/neta-" + id + "-net1": cache}), id, "if0")
 		if err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got the error %v, want none", name, err)
 		}
 		t.Run(name, func(t *testing.T) { wantAttachments(t, got, want) })
 	}
@@ -222,7 +222,7 @@ func TestLoadNothing(t *testing.T) {
 		"empty list": write(t, map[string]string{id: "[]"}), "null": write(t, map[string]string{id: "null"}),
 	} {
 		if got, err := Load(dir, id, "eth0"); err != nil || len(got) > 0 {
-			t.Errorf("%s: %v, %v", name, got, err)
+			t.Errorf("%s: Load() = %v, %v; want nothing", name, got, err)
 		}
 	}
 }

@@ -38,7 +38,7 @@ func TestRecordedOrders(t *testing.T) {
 	for name, b := range recorded(t) {
 		o, err := apply.Parse(b)
 		if err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("parse %s: %v", name, err)
 			continue
 		}
 		conf, _, err := netconf.Parse(o.Conf)
@@ -62,6 +62,7 @@ func FuzzParse(f *testing.F) {
 	f.Add([]byte(`{"version":1,"task":"undo","key":"a-b","begun":"0001-01-01T00:00:00Z"}`))
 	f.Add([]byte(`{"version":1,"task":"adopt","resultsDir":"/results"}`))
 	f.Add([]byte(`{"version":1,"task":"adopt","resultsDir":"/results","podUID":"u"}`))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		o, err := apply.Parse(b)
 		if err != nil {
@@ -82,13 +83,14 @@ func FuzzParse(f *testing.F) {
 		case key == "" || key != filepath.Base(key) || key == "." || key == "..":
 			t.Errorf("accepted %q", key)
 		}
+
 		again, err := json.Marshal(o)
 		if err != nil {
 			t.Fatal(err)
 		}
 		same, err := apply.Parse(again)
 		if err != nil {
-			t.Fatalf("%s: %v", again, err)
+			t.Fatalf("parse %s: %v", again, err)
 		}
 		if diff := cmp.Diff(o, same); diff != "" {
 			t.Error(diff)

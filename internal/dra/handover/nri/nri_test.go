@@ -23,6 +23,8 @@ import (
 	"github.com/containerd/nri/pkg/net/multiplex"
 	"github.com/containerd/ttrpc"
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
 	"github.com/weftnet/weft/internal/dra/device"
@@ -460,18 +462,23 @@ func TestNodes(t *testing.T) {
 	create := func() (*api.CreateContainerResponse, error) {
 		return rt.CreateContainer(t.Context(), &api.CreateContainerRequest{Pod: pod("s1", "/run/netns/a"), Container: &api.Container{Id: "c1", PodSandboxId: "s1"}})
 	}
+
 	if got, err := create(); err != nil || len(got.GetAdjust().GetLinux().GetDevices()) != 0 {
 		t.Errorf("without files: %v, %v", got, err)
 	}
+
 	r.handover.nodes = []string{"/dev/null"}
 	got, err := create()
 	if err != nil {
 		t.Fatal(err)
 	}
 	devices := got.GetAdjust().GetLinux().GetDevices()
-	if len(devices) != 1 || devices[0].Path != "/dev/null" || devices[0].Type != "c" || devices[0].Major != 1 || devices[0].Minor != 3 {
-		t.Errorf("devices are %v", devices)
-	}
+	require.Len(t, devices, 1)
+	assert.Equal(t, "/dev/null", devices[0].Path)
+	assert.Equal(t, "c", devices[0].Type)
+	assert.Equal(t, 1, devices[0].Major)
+	assert.Equal(t, 3, devices[0].Minor)
+
 	for _, path := range []string{"/etc/passwd", "/dev/vfio/none"} {
 		r.handover.nodes = []string{path}
 		if _, err := create(); err == nil || !strings.Contains(err.Error(), path) {

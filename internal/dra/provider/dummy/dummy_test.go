@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/require"
 	resourceapi "k8s.io/api/resource/v1"
 
 	"github.com/weftnet/weft/api/v2alpha1"
@@ -222,7 +223,7 @@ func TestForeignLinkInBetween(t *testing.T) {
 	}
 	_, err = r.Setup(t.Context(), Device{IfName: "dummy1"}, v2alpha1.DeviceConfig{}, saved)
 	if _, ok := errors.AsType[*kernel.ClashError](err); !ok {
-		t.Errorf("%v", err)
+		t.Errorf("got the error %v, want a ClashError", err)
 	}
 	if got := h.names(); got != "" {
 		t.Errorf("the host has %s", got)
@@ -276,21 +277,21 @@ func TestAnotherDriversClaim(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := r.Setup(t.Context(), dev, v2alpha1.DeviceConfig{}, nil); err != nil || got.(Device).HWAddr != "02:01:01:01:01:01" {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("Setup() = %+v, %v; want the MAC 02:01:01:01:01:01", got, err)
 	}
 	if err := r.Free(t.Context(), dev, v2alpha1.DeviceConfig{}, nil); err != nil || h.names() != "" {
 		t.Errorf("the host has %s, %v", h.names(), err)
 	}
 	// After a reboot it is recreated with that MAC.
 	if got, err := r.Setup(t.Context(), dev, v2alpha1.DeviceConfig{}, nil); err != nil || got.(Device).HWAddr != "02:01:01:01:01:01" {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("Setup() = %+v, %v; want the MAC 02:01:01:01:01:01", got, err)
 	}
 }
 
 func TestCheck(t *testing.T) {
 	d := Device{IfName: "dummy1"}
 	if err := d.Check(v2alpha1.DeviceConfig{VLAN: 5}); err == nil || !strings.Contains(err.Error(), "vlan 5") {
-		t.Errorf("%v", err)
+		t.Errorf("got the error %v, want one about vlan 5", err)
 	}
 	if err := d.Check(v2alpha1.DeviceConfig{PodIfName: "net1"}); err != nil {
 		t.Error(err)
@@ -337,7 +338,7 @@ func TestDevice(t *testing.T) {
 	}
 	const text = `{"Name":"dummy1","HWAddr":"02:00:00:00:00:01","MTU":1500,"Flags":"up"}`
 	if got, err := json.Marshal(made); err != nil || string(got) != text {
-		t.Errorf("%s, %v", got, err)
+		t.Errorf("got the JSON %s, %v; want %s", got, err, text)
 	}
 }
 
@@ -354,9 +355,12 @@ func FuzzRestoreDevice(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if n := d.Name(); n == "" || len(n) > 15 || n == "." || n == ".." || strings.ContainsAny(n, "/: \x00") {
-			t.Fatalf("name %q", n)
-		}
+		n := d.Name()
+		require.NotEmpty(t, n)
+		require.LessOrEqual(t, len(n), 15)
+		require.NotEqual(t, ".", n)
+		require.NotEqual(t, "..", n)
+		require.NotRegexp(t, "[/: \x00]", n)
 		again, err := json.Marshal(d)
 		if err != nil {
 			t.Fatal(err)

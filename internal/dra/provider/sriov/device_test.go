@@ -159,7 +159,7 @@ func TestJSON(t *testing.T) {
 	const text = `{"Addr":"0000:03:00.2","Driver":"mlx5_core","Vendor":"0x15b3","DeviceID":"0x101e","PFName":"ens1f0","VFID":0,"KernelIfaceName":"ens1f0v0"}`
 	got, err := json.Marshal(vf2())
 	if err != nil || string(got) != text {
-		t.Errorf("%s, %v", got, err)
+		t.Errorf("got the JSON %s, %v; want %s", got, err, text)
 	}
 }
 

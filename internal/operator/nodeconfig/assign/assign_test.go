@@ -328,7 +328,7 @@ func TestMessageIsBounded(t *testing.T) {
 	const want = "a has priority and selects the same nodes: " +
 		"n00, n01, n02, n03, n05, n06, n07, n08, n09, n10 and 2 more"
 	if s.Message != want {
-		t.Errorf("%q", s.Message)
+		t.Errorf("got the message %q, want %q", s.Message, want)
 	}
 }
 

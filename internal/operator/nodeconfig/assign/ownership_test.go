@@ -124,7 +124,7 @@ func TestOver(t *testing.T) {
 	} {
 		got, err := assign.Overlay(parse(c.stored), parse(c.other))
 		if err != nil {
-			t.Errorf("%s: %v", c.name, err)
+			t.Errorf("%s: got the error %v, want none", c.name, err)
 		}
 		if diff := cmp.Diff(parse(c.want), got); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", c.name, diff)
