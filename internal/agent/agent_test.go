@@ -221,13 +221,13 @@ func (r *rig) checkDebugSocket() []string {
 	assert.Equal(t, "web", web.Name)
 	require.Len(t, web.Sandboxes, 1)
 	assert.True(t, web.Cached, "web.Cached")
-	assert.Equal(t, "written", web.NetworkStatus.State)
+	assert.EqualValues(t, "written", web.NetworkStatus.State)
 
 	a := web.Sandboxes[0].Attachments[1]
 	assert.Equal(t, "default/neta", a.Network)
 	assert.Equal(t, "net1", a.Interface)
 	assert.Equal(t, "02:00:00:00:00:01", a.MAC)
-	assert.Equal(t, "done", a.Phase)
+	assert.EqualValues(t, "done", a.Phase)
 	assert.Equal(t, "10.2.0.7/24", a.Addresses[0])
 	assert.Equal(t, "pb", a.Plugins[0])
 

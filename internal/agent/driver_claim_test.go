@@ -190,7 +190,7 @@ func handOver(t *testing.T, a *Agent, machine *kerneltest.Host, server *kubetest
 	require.Len(t, claims, 1)
 	assert.Equal(t, "web", claims[0].Pod)
 	require.Len(t, claims[0].Devices, 1)
-	assert.Equal(t, 7, claims[0].Devices[0].VLAN)
+	assert.EqualValues(t, 7, claims[0].Devices[0].VLAN)
 	if used, what := a.driver.InUse(kerneltest.VFAddr(pf, 0)); !used || what != "claim default/net" {
 		t.Errorf("in use: %t %q", used, what)
 	}

@@ -13,8 +13,6 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-
-	"github.com/weftnet/weft/internal/cni/plan"
 )
 
 // runtimeLibrary is a command in test/runtimes that calls CNI through a runtime's own library.

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/weftnet/weft/internal/host/kernel"
+	. "github.com/weftnet/weft/test/conformance"
 )
 
 // testCase overrides parts of the Rig and lists CNI calls with their expected outcomes.

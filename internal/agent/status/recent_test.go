@@ -49,9 +49,9 @@ func TestCalls(t *testing.T) {
 	r.Call("DEL", time.Second, false)
 	got := r.Calls()[1]
 	assert.Equal(t, 1, got.Count)
-	assert.Equal(t, 1, got.P50)
-	assert.Equal(t, 1, got.P99)
-	assert.Equal(t, 2, got.Total)
+	assert.EqualValues(t, 1, got.P50)
+	assert.EqualValues(t, 1, got.P99)
+	assert.EqualValues(t, 2, got.Total)
 }
 
 // When the samples overflow, Seconds shrinks to the period that they cover.
@@ -63,7 +63,7 @@ func TestCallsWithoutEnd(t *testing.T) {
 		r.Call("plan", time.Millisecond, false)
 	}
 	got := r.Calls()[0]
-	assert.Equal(t, 3*maxSamples, got.Total)
+	assert.EqualValues(t, 3*maxSamples, got.Total)
 	assert.Equal(t, maxSamples, got.Count)
 	assert.Equal(t, ((maxSamples - 1) * time.Millisecond).Seconds(), got.Seconds)
 	for i := range 2 * maxNames {

@@ -215,7 +215,7 @@ func checkDemo(t *testing.T, r *sandbox.Report) {
 	var probes []string
 	for _, p := range r.Probes {
 		assert.Empty(t, p.Error)
-		assert.GreaterOrEqual(t, p.Milliseconds, 0)
+		assert.GreaterOrEqual(t, p.Milliseconds, 0.0)
 		probes = append(probes, fmt.Sprintf("%s %s>%s", p.Network, p.From.Address, p.To.Address))
 	}
 	equal(t, probes, []string{

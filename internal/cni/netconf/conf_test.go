@@ -286,7 +286,7 @@ func FuzzConf(f *testing.F) {
 		if conf != nil {
 			assert.Positive(t, conf.Timeout)
 			assert.GreaterOrEqual(t, conf.DelegateLimit, 0)
-			assert.Equal(t, '/', conf.StateDir[0])
+			assert.Regexp(t, "^/", conf.StateDir)
 			assert.True(t, netconf.KnownVersion(conf.CNIVersion), "netconf.KnownVersion(conf.CNIVersion)")
 			if conf.ClusterNetwork == "" {
 				assert.NotEmpty(t, conf.Delegates)

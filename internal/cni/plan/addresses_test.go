@@ -36,7 +36,7 @@ func TestAddressRequest(t *testing.T) {
 	assert.Equal(t, "cni", r.CNIName)
 	assert.Equal(t, "net1", r.Interface)
 	assert.Equal(t, "s", r.Space)
-	assert.Equal(t, "lowest", r.Order)
+	assert.EqualValues(t, "lowest", r.Order)
 	assert.Empty(t, r.Claim)
 	assert.Equal(t, "10.0.0.7", r.Ranges[0].Requested.String())
 	if r := claimed.IPAM; r.Claim != "vm.lan" || r.Interface != "net2" || r.Ranges[0].Requested.IsValid() {

@@ -72,7 +72,7 @@ func TestAnswerNotKnownYet(t *testing.T) {
 	h := mover{source: source{pods: networks("u1", "")}, err: errors.New("not read yet")}
 	res := Handle(t.Context(), protocol.Request{Verb: protocol.VerbPlan, Plan: &req}, h.open, nil)
 	require.NotNil(t, res.Error)
-	assert.Equal(t, 11, res.Error.Code)
+	assert.EqualValues(t, 11, res.Error.Code)
 	assert.Contains(t, res.Error.Msg, "not read yet")
 	assert.Nil(t, res.Plan)
 }

@@ -118,7 +118,7 @@ func TestPlanWithNeeds(t *testing.T) {
 
 	last := seen[2].Plan.Files
 	require.Len(t, last, 3)
-	assert.Equal(t, "chain/c", last[2].Need)
+	assert.EqualValues(t, "chain/c", last[2].Need)
 	assert.Equal(t, "bytes of chain/c", string(last[2].Data))
 	assert.Equal(t, "bytes of confDir/a", string(last[0].Data))
 	if len(testRequest.Files) != 0 {

@@ -51,7 +51,7 @@ func TestAdopt(t *testing.T) {
 	rows := r.rows.OfPod("uid-p1")
 	require.Len(t, rows, 1)
 	assert.Equal(t, "sriov-pool", rows[0].Pool)
-	assert.Equal(t, 7, rows[0].Config.VLAN)
+	assert.EqualValues(t, 7, rows[0].Config.VLAN)
 	assert.Equal(t, device.SRIOV, rows[0].Manager)
 	if r.hw.count("setup") != setups {
 		t.Error("Setup ran on a device that is in a pod")

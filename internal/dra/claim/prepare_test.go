@@ -129,7 +129,7 @@ func TestPrepareAsSpecified(t *testing.T) {
 	assert.Equal(t, "sriov-pool", rows[0].Pool)
 	assert.Equal(t, claim.UID, rows[0].ClaimUID)
 	assert.Equal(t, "default/c1", rows[0].Claim.String())
-	assert.Equal(t, 1001, rows[0].Config.VLAN)
+	assert.EqualValues(t, 1001, rows[0].Config.VLAN)
 
 	// A repeated call changes nothing.
 	calls, writes := r.hw.count("setup")+r.hw.count("inspect"), r.api.writes

@@ -190,7 +190,7 @@ func TestLastStarts(t *testing.T) {
 	}}.LastStarts()
 	require.Len(t, got, 2)
 	assert.Equal(t, 2, got[0].Group)
-	assert.Equal(t, 5, got[0].Start)
+	assert.EqualValues(t, 5, got[0].Start)
 	assert.Equal(t, 3, got[1].Group)
 }
 

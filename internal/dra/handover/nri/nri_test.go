@@ -476,8 +476,8 @@ func TestNodes(t *testing.T) {
 	require.Len(t, devices, 1)
 	assert.Equal(t, "/dev/null", devices[0].Path)
 	assert.Equal(t, "c", devices[0].Type)
-	assert.Equal(t, 1, devices[0].Major)
-	assert.Equal(t, 3, devices[0].Minor)
+	assert.EqualValues(t, 1, devices[0].Major)
+	assert.EqualValues(t, 3, devices[0].Minor)
 
 	for _, path := range []string{"/etc/passwd", "/dev/vfio/none"} {
 		r.handover.nodes = []string{path}
