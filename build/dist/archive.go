@@ -7,18 +7,16 @@ import (
 	"archive/tar"
 	"bytes"
 	"compress/gzip"
-	"debug/buildinfo"
 	"errors"
-	"fmt"
 	"io/fs"
 	"maps"
 	"os"
-	"os/exec"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/weftnet/weft/build/licenses/collect"
 )
 
 // file is a regular file or, if link is set, a symlink.
@@ -36,7 +34,7 @@ func (r *release) archive(name, platform string) ([]byte, error) {
 	binaries, all := files{}, files{"kubectl-weft": {link: "weft"}, "kubectl_complete-weft": {link: "weft"}}
 	err := errors.Join(binaries.addDir("", filepath.Join(r.bin, strings.ReplaceAll(platform, "/", "-"))),
 		all.addDir("examples", "examples"), all.addDir("deploy", "deploy"), all.addDir("docs", "docs"),
-		all.add("README.md", "README.md"), all.add("CHANGELOG.md", "CHANGELOG.md"), all.addLicences("", "."), all.addDependencyLicences(binaries))
+		all.add("README.md", "README.md"), all.add("CHANGELOG.md", "CHANGELOG.md"), all.addLicences(binaries))
 	if err != nil {
 		return nil, err
 	}
@@ -74,40 +72,22 @@ func (f files) addDir(prefix, dir string) error {
 	})
 }
 
-// addLicences adds the licence and notice files in dir below prefix.
-func (f files) addLicences(prefix, dir string) error {
-	licence := regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice|patents)`)
-	entries, err := os.ReadDir(dir)
-	for _, e := range entries {
-		if licence.MatchString(e.Name()) && !e.IsDir() && path.Ext(e.Name()) != ".go" {
-			err = errors.Join(err, f.add(path.Join(prefix, e.Name()), filepath.Join(dir, e.Name())))
+// addLicences adds Weft's licence at the top, and those of Go and the linked modules below licenses/.
+func (f files) addLicences(binaries files) error {
+	contents := map[string][]byte{}
+	for name, binary := range binaries {
+		contents[name] = binary.data
+	}
+
+	texts, err := collect.Licences(".", contents)
+	for _, text := range texts {
+		name := text.Name
+		if text.Module != "" {
+			name = path.Join("licenses", text.Module, name)
 		}
+		f[name] = file{data: text.Data}
 	}
 	return err
-}
-
-// addDependencyLicences adds the licences of Go and of every module linked into the binaries.
-func (f files) addDependencyLicences(binaries files) error {
-	env, err := exec.Command("go", "env", "GOROOT", "GOMODCACHE").Output()
-	if err != nil {
-		return fmt.Errorf("go env: %w", err)
-	}
-	goroot, cache, _ := strings.Cut(strings.TrimSpace(string(env)), "\n")
-	errs := f.addLicences("licenses/go", goroot)
-	upper := regexp.MustCompile(`[A-Z]`)
-	for _, name := range slices.Sorted(maps.Keys(binaries)) {
-		info, err := buildinfo.Read(bytes.NewReader(binaries[name].data))
-		if err != nil {
-			return fmt.Errorf("%s: %w", name, err)
-		}
-		for _, m := range append(info.Deps, &info.Main) {
-			if m.Sum != "" { // Weft's own module has none
-				dir := strings.ToLower(upper.ReplaceAllString(m.Path+"@"+m.Version, "!$0")) // the module cache's escaping
-				errs = errors.Join(errs, f.addLicences("licenses/"+m.Path, filepath.Join(cache, dir)))
-			}
-		}
-	}
-	return errs
 }
 
 // tarGz packs the files below the directory root, without times or owners.

@@ -70,6 +70,9 @@ func TestDist(t *testing.T) {
 		t.Errorf("Chart.yaml names the image tag %q, want 7", tag)
 	}
 	shell(t, dir, "tar -xzf weft-1.2.3.tgz; diff -r weft weft_1.2.3_linux_"+runtime.GOARCH+"/deploy/helm/weft")
+	for _, owner := range []string{"Weft", "go", "k8s.io/client-go@.*", "github.com/containernetworking/plugins@.*"} {
+		shell(t, dir, `grep -aq "^===== $OWNER: LICENSE =====" weft_1.2.3_image.tar`, "OWNER="+owner)
+	}
 	contents := shell(t, "../..", `go run -trimpath ./build/image -check "$OUT/weft_1.2.3_image.tar"`, "OUT="+dir)
 	for _, name := range at(t, chart.Values, "referencePlugins", "names").([]any) {
 		if !strings.Contains(contents, " "+name.(string)+",") {
