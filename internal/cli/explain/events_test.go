@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cni/planner"
@@ -142,4 +144,26 @@ func TestRewordingDoesNotChangeTheDiagnosis(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestHostLinkOfAPodsOnlyNetworkIsDown(t *testing.T) {
+	server := kubetest.New(t)
+	server.Apply(rewordingObjects)
+	server.Apply(`{kind: Pod, spec: {nodeName: n1}, status: {phase: Running}, metadata: {name: only, uid: only, annotations: {
+  v1.multus-cni.io/default-network: default/lan,
+  k8s.v1.cni.cncf.io/network-status: '[{"name":"default/lan","interface":"eth0","ips":["192.0.2.10"],"default":true}]'}}}`)
+	api, err := cluster.Config{Path: server.Kubeconfig(nil)}.Client()
+	require.NoError(t, err)
+	defer api.Close()
+	down := rest.Event{
+		About: rest.PodReference("default", "only", "only"), Reason: "HostLinkDown", Message: "the node's link eth1 is down",
+		Detail: cause.Detail{Cause: cause.HostLinkDown, Network: "default/lan", Interface: "eth0"}, Time: time.Now(),
+	}
+	require.NoError(t, api.CreateEvent(t.Context(), &down))
+
+	got, err := FromCluster(t.Context(), api, "default", "only", "", "")
+
+	require.NoError(t, err)
+	require.NotNil(t, got.Diagnosis.Failure)
+	require.Equal(t, cause.HostLinkDown, got.Diagnosis.Failure.Cause)
 }

@@ -12,16 +12,17 @@ import (
 
 	"github.com/weftnet/weft/internal/cli/lint"
 	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
 // WriteTable prints the verdict, and those findings of the plan that it does not repeat.
 func (e *Explanation) WriteTable(w io.Writer) error {
 	others := lint.Explanation{Pods: slices.Clone(e.plan.Pods), Problems: e.plan.Problems}
 	for i, pod := range others.Pods {
-		others.Pods[i].Warnings = slices.DeleteFunc(slices.Clone(pod.Warnings), func(f lint.Finding) bool {
-			return slices.ContainsFunc(e.Diagnosis.failures(), func(shown *Failure) bool { return shown.Message == describe(f) })
-		})
+		others.Pods[i].Faults = slices.DeleteFunc(slices.Clone(pod.Faults), e.Diagnosis.quotes)
+		others.Pods[i].Warnings = slices.DeleteFunc(slices.Clone(pod.Warnings), e.Diagnosis.quotes)
 	}
+
 	p := output.Page{W: w}
 	d := e.verdict()
 	d.writeVerdict(&p)
@@ -31,6 +32,12 @@ func (e *Explanation) WriteTable(w io.Writer) error {
 	}
 	d.writeOpenPoints(&p)
 	return cmp.Or(err, p.Err)
+}
+
+// quotes reports whether the verdict already shows a finding.
+func (d *Diagnosis) quotes(f lint.Finding) bool {
+	text := (&cnierr.Error{Object: f.Object, Field: f.Field, Text: f.Text}).Error()
+	return slices.ContainsFunc(d.failures(), func(shown *Failure) bool { return strings.Contains(shown.Message, text) })
 }
 
 // WriteWide prints the verdict, then the plan.

@@ -57,8 +57,10 @@ func (w *Watcher) checkLoss(ctx context.Context, i Interface, recorded recordwat
 	if l.recorded != recorded {
 		l = watchedLink{recorded: recorded, base: h.resolve(recorded)}
 	}
+
+	ignored := w.opts.IgnoreLosses || recorded.Primary
 	switch loss := h.lossOf(l.base); {
-	case loss.Cause != "" && !w.opts.IgnoreLosses && (l.isLost() || w.confirm(ctx, i, recorded)):
+	case loss.Cause != "" && !ignored && (l.isLost() || w.confirm(ctx, i, recorded)):
 		loss.Interface, l.since = i, cmp.Or(l.since, time.Now())
 		l.loss = loss
 		w.reportLoss(&l, next)

@@ -75,3 +75,15 @@ func TestNetworksThatAreBuiltOnEachOtherAreStacked(t *testing.T) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
+
+func TestNADAsThePrimaryNetworkHasABase(t *testing.T) {
+	a := attached("eth0", "macvlan", `{"master":"bond0"}`, `{}`, nil)
+	a.Default = true
+	a.Network = "default/lan"
+
+	got := basesOf(&record.Sandbox{Attachments: []record.Attachment{a}})[0]
+
+	if want := (Base{Name: "bond0", Primary: true}); got != want {
+		t.Errorf("got the base %+v, want %+v", got, want)
+	}
+}
