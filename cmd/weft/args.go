@@ -5,11 +5,13 @@ package main
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weftnet/weft/internal/cli"
+	"github.com/weftnet/weft/internal/cni/validate"
 )
 
 // group runs a command that has only subcommands: it prints help or suggests one.
@@ -17,12 +19,23 @@ func group(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return cmd.Help()
 	}
-	cmd.SuggestionsMinimumDistance = max(1, len(args[0])/3)
 	hint := ""
-	if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
+	if near := suggestions(cmd, args[0]); len(near) > 0 {
 		hint = "; did you mean " + strings.Join(near, " or ") + "?"
 	}
 	return cli.Usagef("unknown command %q for %q%s", args[0], cmd.CommandPath(), hint)
+}
+
+// suggestions returns the subcommands that typed may stand for.
+func suggestions(cmd *cobra.Command, typed string) []string {
+	cmd.SuggestionsMinimumDistance = max(1, len(typed)/3)
+	near := cmd.SuggestionsFor(typed)
+	for _, sub := range cmd.Commands() { // cobra counts swapped letters as two edits
+		if sub.IsAvailableCommand() && validate.Closest(typed, sub.Name()) != "" && !slices.Contains(near, sub.Name()) {
+			near = append(near, sub.Name())
+		}
+	}
+	return near
 }
 
 // noArgs rejects positional arguments and appends hint to the error.

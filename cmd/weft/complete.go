@@ -38,7 +38,7 @@ func (s *sources) objectNames(cmd *cobra.Command, resource rest.Resource, namesp
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()
-	objects, _ := client.List(ctx, resource, namespace)
+	objects, _ := client.Find(ctx, rest.Query{Resource: resource, Namespace: namespace, MetadataOnly: true})
 	var names []string
 	for _, o := range objects {
 		names = append(names, o.Meta.Name)

@@ -80,6 +80,12 @@ Make sure that the machine is off. If its pods are still running, other pods get
 
 Exit codes: 0 done, 1 the node is ready, the release was not confirmed or a request failed, 2 invalid usage.`,
 		Example: "  weft ipam release-node worker-3 --dry-run\n  weft ipam release-node worker-3",
+		ValidArgsFunction: func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+			if len(args) > 0 {
+				return completions(nil, prefix)
+			}
+			return completions(f.objectNames(cmd, rest.Nodes(), ""), prefix)
+		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 || len(validation.IsDNS1123Subdomain(args[0])) > 0 {
 				return cli.Usagef("expected the name of one node, got %q", args)

@@ -65,6 +65,7 @@ func TestOtherProgramsFilesAreSkippedUnlessNamed(t *testing.T) {
 		"config.yaml":    "key: {{ .Value }}: [\n",
 		"nginx.conf":     "server { listen 80; }\n",
 		"dashboard.json": `{"panels": [{"type": "graph"}]}`,
+		"dhcp4.conf":     `{"Dhcp4": {"lease-database": {"type": "memfile"}}}`,
 		"eslint.json":    `{"plugins": ["import"]}`,
 	}) {
 		if r := (tree{name: text}).lint(t, "."); len(r.Faults)+len(r.Warnings) > 0 || r.Skipped["non-manifest file"] != 1 {
