@@ -24,7 +24,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/stretchr/testify/assert"
-	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/build/image/oci"
 )
@@ -194,14 +193,15 @@ func TestReadBack(t *testing.T) {
 	assert.Equal(t, []string{"/first"}, config.Config.Entrypoint)
 	assert.Equal(t, []string{manifest.Layers[0].Digest}, config.RootFS.DiffIDs)
 
-	docker := decode[[]struct {
+	type dockerImage struct {
 		Config           string
 		RepoTags, Layers []string
-	}](t, files, "manifest.json")
-	require.Len(t, docker, 1)
-	assert.Equal(t, blobOf(t, files, manifest.Config), docker[0].Config)
-	assert.Equal(t, []string{reference}, docker[0].RepoTags)
-	assert.Equal(t, []string{layer}, docker[0].Layers)
+	}
+	docker := decode[[]dockerImage](t, files, "manifest.json")
+	wantDocker := []dockerImage{{Config: blobOf(t, files, manifest.Config), RepoTags: []string{reference}, Layers: []string{layer}}}
+	if diff := cmp.Diff(wantDocker, docker); diff != "" {
+		t.Errorf("manifest.json (-want +got):\n%s", diff)
+	}
 
 	root := unpack(t, files[layer], 0o755)
 	if d := cmp.Diff(map[string][]byte{"first": read(t, first), "second": read(t, second)}, root); d != "" {

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/stretchr/testify/assert"
+	"github.com/google/go-cmp/cmp"
 
 	"github.com/weftnet/weft/test/binaries"
 )
@@ -44,19 +44,15 @@ func TestDelegateRecords(t *testing.T) {
 	if len(lines) != 4 {
 		t.Fatalf("%d log lines, want start and end of two calls:\n%s", len(lines), data)
 	}
-	var first struct {
-		Command, ContainerID, IfName, Netns, Args, Type, Stdin string
-	}
+	type call struct{ Command, ContainerID, IfName, Netns, Args, Type, Stdin string }
+	var first call
 	if err := json.Unmarshal(lines[0], &first); err != nil {
 		t.Fatal(err)
 	}
-	assert.Equal(t, "ADD", first.Command)
-	assert.Equal(t, "c1", first.ContainerID)
-	assert.Equal(t, "net1", first.IfName)
-	assert.Equal(t, "/ns", first.Netns)
-	assert.Equal(t, "A=b", first.Args)
-	assert.Equal(t, "pb", first.Type)
-	assert.Equal(t, conf, first.Stdin)
+	wantFirst := call{Command: "ADD", ContainerID: "c1", IfName: "net1", Netns: "/ns", Args: "A=b", Type: "pb", Stdin: conf}
+	if diff := cmp.Diff(wantFirst, first); diff != "" {
+		t.Errorf("the first call (-want +got):\n%s", diff)
+	}
 }
 
 func TestOnlyNamedProgramsAreBuilt(t *testing.T) {

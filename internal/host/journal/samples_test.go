@@ -92,8 +92,7 @@ func TestRecordsOfVersion1(t *testing.T) {
 				t.Error(diff)
 			}
 			for i, p := range got.Phases {
-				assert.False(t, p.Time.Before(began), "phase %d at %v", i, p.Time)
-				assert.False(t, p.Time.After(began.Add(time.Second)), "phase %d at %v", i, p.Time)
+				assert.WithinRange(t, p.Time, began, began.Add(time.Second), "phase %d", i)
 				if i > 0 {
 					assert.True(t, p.Time.After(got.Phases[i-1].Time), "phase %d at %v", i, p.Time)
 				}

@@ -30,7 +30,7 @@ func FuzzSysfs(f *testing.F) {
 		if ok {
 			assert.GreaterOrEqual(t, id, 0)
 			assert.LessOrEqual(t, id, 1<<16)
-			assert.True(t, strings.HasPrefix(s, "virtfn"), `strings.HasPrefix(s, "virtfn")`)
+			assert.Regexp(t, "^virtfn", s)
 		}
 		if n, err := parseNumber(s); err == nil && (n < -1<<32 || n > 1<<32) {
 			t.Errorf("number %q: %d", s, n)
