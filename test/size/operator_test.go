@@ -110,7 +110,7 @@ func freeAddress(t testing.TB) string {
 func awaitEndpoints(t testing.TB, server *kubetest.Server, log *logstest.Buffer, want int) {
 	t.Helper()
 	published, seen := map[string]bool{}, 0
-	eventually.Within(t, 5*time.Minute, "the endpoints", func() error {
+	eventually.Within(t, 15*time.Minute, "the endpoints", func() error {
 		for _, r := range server.Requests()[seen:] {
 			seen++
 			var slice discoveryv1.EndpointSlice

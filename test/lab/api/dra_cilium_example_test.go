@@ -107,7 +107,7 @@ func wantExampleAttributes(t *testing.T, n *draNode) {
 	spec := all[0].Spec
 	assert.Equal(t, draDriver, spec.Driver)
 	assert.Equal(t, n.name+"/sriov-pool", spec.Pool.Name)
-	assert.Equal(t, 1, spec.Pool.ResourceSliceCount)
+	assert.EqualValues(t, 1, spec.Pool.ResourceSliceCount)
 	require.NotNil(t, spec.NodeName)
 	assert.Equal(t, n.name, *spec.NodeName)
 	if owners := all[0].OwnerReferences; len(owners) != 1 || owners[0].Kind != "Node" || owners[0].Name != n.name {

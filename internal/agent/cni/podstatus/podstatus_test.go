@@ -349,7 +349,7 @@ func TestRetryAfterForbiddenAndGone(t *testing.T) {
 		r.pod("b")
 		r.put(finished(sandbox("c2", "b", "uid-b", "10.0.0.3/24")))
 		r.advance(2*time.Hour + 30*time.Minute)
-		if n := strings.Count(r.log.String(), "not permitted"); n < 2 || n > 3 {
+		if n := strings.Count(r.log.String(), ErrForbidden.Error()); n < 2 || n > 3 {
 			t.Errorf("logged %d times in 2.5 hours", n)
 		}
 		if r.Writes()["forbidden"] < 100 {
