@@ -40,6 +40,7 @@ func (c *chaos) reboot(lost ...string) {
 	c.note("move db-0 to %s, and reboot that node, which loses %s", n.Name, lost)
 	c.moveStickyPod(n)
 
+	c.traffic.Forget(n.Name, "primary")
 	for _, network := range c.networks {
 		c.traffic.Forget(n.Name, network.Name)
 	}
