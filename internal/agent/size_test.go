@@ -98,7 +98,7 @@ func BenchmarkPolicyCluster(b *testing.B) {
 		{"selector", "{namespaceSelector: {}, podSelector: {matchExpressions: [{key: app, operator: In, values: [app0, web]}]}}"},
 		{"all-pods", "{namespaceSelector: {}}"},
 	} {
-		r.putPolicy("default", "lan", "ingress: [{from: ["+rule.peer+"]}]")
+		r.putPolicy("default", "lan", "ingress: [{from: ["+rule.peer+"]}, {ports: [{protocol: UDP, port: 7}]}]")
 		for _, streamed := range []bool{true, false} {
 			r.server.StreamLists(streamed)
 			b.Run(fmt.Sprintf("%s/streamed=%t", rule.name, streamed), func(b *testing.B) {
@@ -112,7 +112,7 @@ func BenchmarkPolicyCluster(b *testing.B) {
 
 func (r *policyRig) listTwice(b *testing.B) {
 	b.Helper()
-	const patience = 5 * time.Minute
+	const patience = 15 * time.Minute
 	start := time.Now()
 	agent := r.startReady(defaultHeap)
 	peak := realistic.WatchMemory(agent.cmd.Process.Pid)
