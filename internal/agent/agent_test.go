@@ -149,7 +149,7 @@ func TestEndpoints(t *testing.T) {
 	} {
 		code, text := r.get(path)
 		if code != 200 {
-			t.Errorf("got the error %vT %s = %d %s, want 200", path, code, text)
+			t.Errorf("GET %s = %d %s, want 200", path, code, text)
 		}
 		for _, part := range parts {
 			if !strings.Contains(text, part) {

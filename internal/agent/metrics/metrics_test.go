@@ -50,7 +50,7 @@ func own(t *testing.T, m *Metrics) []string {
 	m.Handler().ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "GET", "/metrics", nil))
 	b, err := io.ReadAll(w.Body)
 	if err != nil || w.Code != 200 {
-		t.Fatalf("got the error %vT /metrics = %d, %v; want 200\n%s", w.Code, err, b)
+		t.Fatalf("GET /metrics = %d, %v; want 200\n%s", w.Code, err, b)
 	}
 	var lines []string
 	for line := range strings.Lines(string(b)) {
