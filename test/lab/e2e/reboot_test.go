@@ -49,14 +49,15 @@ func TestResetOfAMachine(t *testing.T) {
 	r.installChart("--set=ipam.enabled=true,operator.replicas=1,operator.webhook.enabled=false", `--set=operator.nodeSelector.kubernetes\.io/hostname=`+r.node.Name)
 	vm, err := r.cp.StartMachine(t.Context(), exampleNode, "macvlan")
 	r.withMachine(vm, err)
-	r.at(vm).agentReady()
+	r.wait("Weft's conflist on the VM", func() error { return r.at(vm).published("weft-cni", true) })
 
 	r.nad("lan", `{"cniVersion":"1.0.0","plugins":[{"type":"macvlan","ipam":{"type":"weft-ipam","range":"10.83.0.0/24","sticky":true}},{"type":"sbr","table":100}]}`)
 	lab.Apply(t, statefulSet("db", "lan", vm.Name), "--namespace="+r.ns)
 	r.at(vm).create("plain", "lan")
 	r.create("client", "lan")
-	r.running("client", "plain")
-	sticky := r.address(r.running("db-0"), "net1", "10.83.0.")
+	r.running("client", "plain", "db-0")
+	sticky, _, _ := strings.Cut(r.kubectl("get", "ipamclaim", "db-0.net1", "--output=jsonpath={.status.ips[0]}"), "/")
+	r.exec("client", "ping", "-c1", "-W20", sticky)
 
 	for _, lost := range [][]string{nil, {stateDir}} {
 		r.must(vm.Reboot(t.Context(), lost...))
