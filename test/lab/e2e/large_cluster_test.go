@@ -4,12 +4,15 @@
 package e2e_test
 
 import (
-	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
 
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/serializer/protobuf"
+	"k8s.io/client-go/kubernetes/scheme"
 
 	"github.com/weftnet/weft/test/lab"
 	"github.com/weftnet/weft/test/realistic"
@@ -48,11 +51,12 @@ func TestLargeCluster(t *testing.T) {
 const operatorSelector = "--selector=app.kubernetes.io/component=operator"
 
 func (r *rig) storePods(c realistic.Cluster) {
+	asStored := scheme.Codecs.EncoderForVersion(protobuf.NewSerializer(scheme.Scheme, scheme.Scheme), corev1.SchemeGroupVersion)
 	stored := make([]lab.Stored, c.Pods)
 	for i := range stored {
 		pod := realistic.Pod(c.Pod(i))
 		pod.Namespace = r.ns
-		value, err := json.Marshal(pod)
+		value, err := runtime.Encode(asStored, pod)
 		r.must(err)
 		stored[i] = lab.Stored{Key: []byte("/registry/pods/" + r.ns + "/" + pod.Name), Value: value}
 	}
