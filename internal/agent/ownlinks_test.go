@@ -4,6 +4,7 @@
 package agent
 
 import (
+	"fmt"
 	"os/exec"
 	"strings"
 	"testing"
@@ -39,9 +40,14 @@ func TestLinksAreListedOnlyAfterAChange(t *testing.T) {
 		if out, err := exec.Command("ip", strings.Fields(step.command)...).CombinedOutput(); err != nil {
 			t.Fatalf("ip %s: %v: %s", step.command, err, out)
 		}
-		if got, known := report().Links[annotation]; !known || got != step.want {
-			t.Errorf("after ip %s: the next report has the link %q (known: %t), want %q", step.command, got, known, step.want)
-		}
+
+		// The kernel announces an IPv6 address after the command has ended. The wait ends before the list would expire.
+		eventually.Within(t, maxLinksAge/2, "a report of ip "+step.command, func() error {
+			if got, known := report().Links[annotation]; !known || got != step.want {
+				return fmt.Errorf("got the link %q (known: %t), want %q", got, known, step.want)
+			}
+			return nil
+		})
 		// The links of earlier tests may still be disappearing.
 		eventually.True(t, "ten reports without a listing", func() bool {
 			listed := own.listed
@@ -51,6 +57,7 @@ func TestLinksAreListedOnlyAfterAChange(t *testing.T) {
 			return own.listed.Equal(listed)
 		})
 	}
+
 	old := own.listed.Add(-maxLinksAge)
 	own.listed = old
 	report()
