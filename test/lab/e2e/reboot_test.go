@@ -51,7 +51,7 @@ func TestResetOfAMachine(t *testing.T) {
 	r.withMachine(vm, err)
 	r.wait("Weft's conflist on the VM", func() error { return r.at(vm).published("weft-cni", true) })
 
-	r.nad("lan", `{"cniVersion":"1.0.0","plugins":[{"type":"macvlan","ipam":{"type":"weft-ipam","range":"10.83.0.0/24","sticky":true}},{"type":"sbr","table":100}]}`)
+	r.nad("lan", `{"cniVersion":"1.0.0","plugins":[{"type":"macvlan","ipam":{"type":"weft-ipam","range":"10.83.0.0/24","order":"random","sticky":true}},{"type":"sbr","table":100}]}`)
 	lab.Apply(t, statefulSet("db", "lan", vm.Name), "--namespace="+r.ns)
 	r.at(vm).create("plain", "lan")
 	r.create("client", "lan")
