@@ -8,6 +8,7 @@
 package realistic
 
 import (
+	"cmp"
 	"crypto/sha256"
 	_ "embed" // the models
 	"encoding/json"
@@ -71,6 +72,7 @@ func Pod(pod *corev1.Pod) *corev1.Pod {
 	pod.Spec.Containers = append(pod.Spec.Containers, model.Spec.Containers...)
 	pod.Spec.Tolerations = append(pod.Spec.Tolerations, model.Spec.Tolerations...)
 	pod.Spec.Volumes = append(pod.Spec.Volumes, model.Spec.Volumes...)
+	pod.Spec.ServiceAccountName = cmp.Or(pod.Spec.ServiceAccountName, "default") // for the token in a volume
 
 	if pod.Status.Phase == "" {
 		pod.Status.Phase = model.Status.Phase
