@@ -10,14 +10,13 @@ import (
 	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cli/lint"
 	"github.com/weftnet/weft/internal/cli/output"
-	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netstatus"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/rule"
 )
 
 func describe(f lint.Finding) string {
-	return (&cnierr.Error{Object: f.Object, Field: f.Field, Text: f.Text}).Error() + f.Rule.Suffix()
+	return f.Message() + f.Rule.Suffix()
 }
 
 // checkAddressless fails a pod that has an interface without an address, if lint found why. Every other

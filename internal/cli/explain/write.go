@@ -12,7 +12,6 @@ import (
 
 	"github.com/weftnet/weft/internal/cli/lint"
 	"github.com/weftnet/weft/internal/cli/output"
-	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
 // WriteTable prints the verdict, and those findings of the plan that it does not repeat.
@@ -36,7 +35,7 @@ func (e *Explanation) WriteTable(w io.Writer) error {
 
 // quotes reports whether the verdict already shows a finding.
 func (d *Diagnosis) quotes(f lint.Finding) bool {
-	text := (&cnierr.Error{Object: f.Object, Field: f.Field, Text: f.Text}).Error()
+	text := f.Message()
 	return slices.ContainsFunc(d.failures(), func(shown *Failure) bool { return strings.Contains(shown.Message, text) })
 }
 

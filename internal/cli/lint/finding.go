@@ -50,7 +50,7 @@ func newFinding(f rule.Finding, source *Source) Finding {
 
 // String formats a finding in the file:line format that editors recognise.
 func (f Finding) String() string {
-	text := string(f.Severity) + ": " + (&cnierr.Error{Object: f.Object, Field: f.Field, Text: f.Text}).Error() + f.Rule.Suffix()
+	text := string(f.Severity) + ": " + f.Message() + f.Rule.Suffix()
 	if f.Source != nil {
 		return f.Source.String() + ": " + text
 	}
@@ -150,4 +150,9 @@ func problemFinding(p manifests.Problem) Finding {
 		p.Field = ""
 	}
 	return newFinding(id.At("document", p.Field, strings.TrimPrefix(p.Text, "document ")), sourceAt(p.Place)) // avoids repeating the object
+}
+
+// Message returns the finding as weft-cni words an error: its object, field and text.
+func (f Finding) Message() string {
+	return (&cnierr.Error{Object: f.Object, Field: f.Field, Text: f.Text}).Error()
 }

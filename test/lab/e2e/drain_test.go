@@ -91,7 +91,7 @@ func TestOnlyNodeCanBeDrained(t *testing.T) {
 	needs(t, muchTime)
 	r := &brokenRig{rig: newRig(t), cli: lab.Program(t, "weft")}
 	if len(r.cp.Nodes()) > 1 {
-		t.Skip("needs NODES=1")
+		t.Skip("needs NODES=1, because the replicas must have no other node to move to")
 	}
 	drain := func() {
 		defer r.kubectl("uncordon", r.node.Name)
