@@ -10,6 +10,7 @@ const (
 	RemedyLinkUp     = "on the node, run: ip link set %s up"
 	RemedyRejoin     = "on the node, run: ip link set %s master %s"
 	RemedyCable      = "check its cable and switch port, or the links below it"
+	RemedyPrimary    = "restore the node's link if it is missing, and recreate the pod"
 	RemedyRestartVM  = "Restart or migrate the VM."
 	RemedyStacked    = "Recreate the pod. Weft does not restore networks that are built on each other."
 	RemedyPlugin     = "Recreate the pod. Weft does not know whether the plugin %s can run again safely."
@@ -30,7 +31,7 @@ const (
 func Remedies() []string {
 	return []string{
 		fmt.Sprintf(RemedyRejoin, "veth%s", "%s"), // only a pod's link, because a NIC would lose its addresses
-		RemedyLinkUp, RemedyCable, RemedyRestartVM, RemedyStacked, RemedyPlugin, RemedyNetAdmin, RemedyHotPlug,
+		RemedyLinkUp, RemedyCable, RemedyPrimary, RemedyRestartVM, RemedyStacked, RemedyPlugin, RemedyNetAdmin, RemedyHotPlug,
 		RemedyAwaitLink, RemedyAwait, RemedyExclude, RemedyNextTry, RemedyFixed, RemedyRequested, RemedySticky, RemedyForClaimed,
 	}
 }

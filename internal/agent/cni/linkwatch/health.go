@@ -23,7 +23,7 @@ const (
 	repeatFault = resyncInterval / 2
 )
 
-// fault is a host link that exists but carries no traffic. The zero value means that there is none.
+// fault is a host link that carries no traffic. The zero value means that there is none.
 type fault struct{ text, remedy string }
 
 func (f fault) String() string {
