@@ -50,8 +50,8 @@ func (c cycles) medianAdd() float64 { return quantile(c.add.batches, 0.5) }
 func (c cycles) medianDel() float64 { return quantile(c.del.batches, 0.5) }
 
 // rounds returns each contender's times in milliseconds.
-func (s samples) rounds(times func(cycles) []time.Duration) map[column][]float64 {
-	all := map[column][]float64{}
+func (s samples) rounds(times func(cycles) []time.Duration) rounds {
+	all := rounds{}
 	for who, c := range s {
 		for _, took := range times(c) {
 			all[who] = append(all[who], milliseconds(took))

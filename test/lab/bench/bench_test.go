@@ -53,29 +53,6 @@ func TestTableShowsLossesAndMissedTargets(t *testing.T) {
 	}
 }
 
-func TestOnlyOverlappingRoundsCountAsNoDifference(t *testing.T) {
-	for want, thickRounds := range map[string][]float64{
-		"| 20 to 24 s | 18 to 21 s |  |  |  | no difference measured |  |  |":    {19, 21, 18},
-		"| 22 s | 19 s |  |  |  | 1.16 |  | **missed**, **Thick Multus wins** |": {19, 19.9, 18},
-		"| 22 s | 26 s |  |  |  | 0.85 |  |  |":                                  {25, 26, 27},
-	} {
-		r := row{Unit: "s", Values: map[column]float64{weft: 22, thick: median(thickRounds)}}
-		r = r.withRounds(map[column][]float64{weft: {22, 20, 24}, thick: thickRounds})
-		if got := table([]row{r}); !strings.HasSuffix(got, want+"\n") {
-			t.Errorf("the table does not end in %q:\n%s", want, got)
-		}
-	}
-}
-
-func TestChartLabelsOverlappingRoundsWithTheirRange(t *testing.T) {
-	r := row{Unit: "s", Values: map[column]float64{weft: 22, thick: 19}}
-	r = r.withRounds(map[column][]float64{weft: {22, 20, 24}, thick: {19, 21, 18}})
-	const want = ">20 to 24 s</text>"
-	if got := chart([]row{r.charted()}); !strings.Contains(got, want) {
-		t.Errorf("the chart lacks %q:\n%s", want, got)
-	}
-}
-
 func TestOnlyAWholeRunIsPublished(t *testing.T) {
 	for name, c := range map[string]struct {
 		parts            string

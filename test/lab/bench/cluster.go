@@ -113,8 +113,11 @@ func macvlans(n int) (names []string) {
 }
 
 func macvlanConfig(name string, i int) string {
-	return fmt.Sprintf(`{"cniVersion":"1.0.0","name":%q,"type":"macvlan","master":"data","mode":"bridge",`+
-		`"ipam":{"type":"host-local","subnet":"10.%d.%d.0/22"}}`, name, i/64%256, i%64*4)
+	return macvlanWith(name, fmt.Sprintf(`{"type":"host-local","subnet":"10.%d.%d.0/22"}`, i/64%256, i%64*4))
+}
+
+func macvlanWith(name, ipam string) string {
+	return fmt.Sprintf(`{"cniVersion":"1.0.0","name":%q,"type":"macvlan","master":"data","mode":"bridge","ipam":%s}`, name, ipam)
 }
 
 func (c *cluster) addNetwork(ctx context.Context, name, config string) error {

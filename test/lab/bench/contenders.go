@@ -83,6 +83,20 @@ func (n *node) installWeft(ctx context.Context, config string) error {
 	return err
 }
 
+func (n *node) installWeftWithIPAM(ctx context.Context) error {
+	if err := n.cluster.applyIPAM(ctx); err != nil {
+		return err
+	}
+	return n.installWeft(ctx, "ipam: {enabled: true}")
+}
+
+func (n *node) installThickWithWhereabouts(ctx context.Context) error {
+	if err := n.installWhereabouts(ctx); err != nil {
+		return err
+	}
+	return n.installThick(ctx)
+}
+
 // installThick uses the configuration from Multus' manifest, with the node's paths for the container's.
 func (n *node) installThick(ctx context.Context) error {
 	const daemon, file = daemonDir + "multus-daemon", "/lab/etc/daemon-config.json"

@@ -36,9 +36,14 @@ func addressOnly(name, plugin, keys string) string {
 	return fmt.Sprintf(`{"cniVersion":"1.0.0","name":%q,"type":%q,"ipam":{"type":%[2]q,%s}}`, name, plugin, keys)
 }
 
+// applyIPAM applies the manifests that weft-ipam needs.
+func (c *cluster) applyIPAM(ctx context.Context) error {
+	return c.apply(ctx, "deploy/ipam/crd-addressleases.yaml", "deploy/ipam/rbac.yaml", "deploy/ipam/policy.yaml")
+}
+
 // startAllocators starts a node with Weft, and creates a NAD, for each IPAM plugin.
 func (c *cluster) startAllocators(ctx context.Context, plugins ...column) ([]*node, error) {
-	if err := c.apply(ctx, "deploy/ipam/crd-addressleases.yaml", "deploy/ipam/rbac.yaml", "deploy/ipam/policy.yaml"); err != nil {
+	if err := c.applyIPAM(ctx); err != nil {
 		return nil, err
 	}
 	var all []contender

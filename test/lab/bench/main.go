@@ -44,10 +44,10 @@ type part struct {
 
 func parts() []part {
 	return []part{
+		{"pods", (*bench).runningPods},
 		{"single", (*bench).single},
 		{"burst", (*bench).burst},
 		{"large", (*bench).largeNodes},
-		{"pods", (*bench).runningPods},
 		{"nads", (*bench).manyNADs},
 		{"ipam", (*bench).allocation},
 		{"leases", (*bench).manyLeases},
@@ -80,9 +80,9 @@ func parseFlags(args []string) (o options, err error) {
 	selected := f.String("parts", strings.Join(names, ","), "`parts` to measure; only a run of all is published, and an empty list rewrites the page from the stored results")
 	f.IntVar(&o.runs, "runs", 100, "measured `runs` with one pod; half as many for IPAM, a fifth with 8 networks or a large node")
 	f.IntVar(&o.warmup, "warmup", 2, "discarded `runs` before them")
-	f.IntVar(&o.bursts, "bursts", 7, "measured `runs` with many pods at once")
+	f.IntVar(&o.bursts, "bursts", 11, "measured `runs` with many pods at once")
 	f.IntVar(&o.width, "width", 50, "`number` of concurrent ADDs or DELs")
-	f.IntVar(&o.pods, "pods", 100, "`number` of pods to start with a kubelet")
+	f.IntVar(&o.pods, "pods", 100, "`number` of pods to start with a kubelet; 30% as many with 8 networks")
 	f.IntVar(&o.rounds, "rounds", 5, "`runs` per contender with those pods")
 	f.IntVar(&o.nads, "nads", 10000, "`number` of NADs in the large cluster")
 	f.IntVar(&o.addresses, "addresses", 300, "maximum `number` of ADDs for an allocation rate")
@@ -90,7 +90,7 @@ func parseFlags(args []string) (o options, err error) {
 	f.IntVar(&o.leases, "leases", 50000, "`number` of other nodes' address leases")
 	f.IntVar(&o.allocators, "allocators", 1000, "`number` of nodes that wait for a full range")
 
-	f.DurationVar(&o.timeout, "timeout", 15*time.Minute, "`time` after which a part fails")
+	f.DurationVar(&o.timeout, "timeout", time.Hour, "`time` after which a part fails")
 	f.DurationVar(&o.idle, "idle", 10*time.Minute, "maximum `time` to wait for an idle host before each part")
 	f.StringVar(&o.state, "state", ".cache", "`directory` for state, on a real disk")
 	f.StringVar(&o.docs, "docs", "docs/development", "`directory` for performance.md; empty only prints the results, even on a busy host")
@@ -155,7 +155,7 @@ func newBench(ctx context.Context, root string, o options) (*bench, error) {
 	return b, err
 }
 
-// build compiles everything in advance, because a first build takes longer than a part's timeout.
+// build compiles everything in advance, so that the time does not count towards a part's timeout.
 func (b *bench) build(ctx context.Context) (err error) {
 	for _, name := range []string{"weft-agent", "weft-cni"} {
 		path, err := b.builder.WeftProgram(ctx, name)

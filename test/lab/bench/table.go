@@ -31,7 +31,7 @@ type row struct {
 	Name    string             `json:"name"`
 	Unit    string             `json:"unit,omitempty"`
 	Values  map[column]float64 `json:"values"`
-	Rounds  map[column]spread  `json:"rounds,omitempty"`
+	Rounds  rounds             `json:"byRound,omitempty"`
 	Higher  bool               `json:"higher,omitempty"`  // a higher value is better
 	Limit   *float64           `json:"limit,omitempty"`   // the worst value that meets the target
 	OfRatio bool               `json:"ofRatio,omitempty"` // Limit is for the ratio, not for Weft's value
@@ -51,20 +51,35 @@ func (r row) charted() row                 { r.Chart = true; return r }
 
 // ratio divides Weft's value by that of thick Multus or whereabouts. No row has both.
 func (r row) ratio() (float64, bool) {
+	if paired, measured := r.Rounds.ratioTo(thick); measured {
+		return paired.median, true
+	}
+
 	other := max(r.Values[thick], r.Values[whereabouts])
 	return r.Values[weft] / other, other > 0
 }
 
 func (r row) worse(a, b float64) bool { return a != b && (a < b) == r.Higher }
 
+// losesTo reports whether another contender is measurably better than Weft.
+func (r row) losesTo(who column) bool {
+	if paired, measured := r.Rounds.ratioTo(who); measured {
+		return !paired.isTie() && r.worse(paired.median, 1)
+	}
+
+	value, measured := r.Values[who]
+	differs := measured && r.format(value) != r.format(r.Values[weft])
+	return differs && r.worse(r.Values[weft], value)
+}
+
 // noise is the largest ratio to thick Multus that does not count as a loss. It applies to every row.
 const noise = 1.05
 
 // missed reports whether the row loses to thick Multus, or has a target that was not met or not measured.
 func (r row) missed() bool {
-	other, compared := r.Values[thick]
-	loses := compared && r.Values[weft] > other*noise && !r.overlaps(thick)
-	return loses || r.missesLimit()
+	ratio, known := r.ratio() // unknown if thick Multus' value is 0
+	withinNoise := known && ratio <= noise
+	return r.losesTo(thick) && !withinNoise || r.missesLimit()
 }
 
 func (r row) missesLimit() bool {
@@ -99,9 +114,7 @@ func (r row) result() string {
 		notes = append(notes, "met")
 	}
 	for _, who := range []column{thick, thin, whereabouts} {
-		value, measured := r.Values[who]
-		differs := measured && r.format(value) != r.format(r.Values[weft]) && !r.overlaps(who)
-		if differs && r.worse(r.Values[weft], value) {
+		if r.losesTo(who) {
 			notes = append(notes, "**"+string(who)+" wins**")
 		}
 	}
@@ -136,9 +149,6 @@ func figureFields() (all []field) {
 }
 
 func (r row) valueText(who column) string {
-	if rounds, ok := r.Rounds[who]; ok && r.overlaps(thick) {
-		return number(rounds.Min) + " to " + r.format(rounds.Max)
-	}
 	if value, ok := r.Values[who]; ok {
 		return r.format(value)
 	}
@@ -146,8 +156,8 @@ func (r row) valueText(who column) string {
 }
 
 func (r row) ratioText() string {
-	if r.overlaps(thick) {
-		return noDifference
+	if paired, measured := r.Rounds.ratioTo(thick); measured {
+		return paired.String()
 	}
 	if ratio, ok := r.ratio(); ok {
 		return fmt.Sprintf("%.2f", ratio)
