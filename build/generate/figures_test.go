@@ -10,18 +10,19 @@ import (
 	"testing"
 )
 
-func TestFiguresPairTheirRowsAndKeepARange(t *testing.T) {
+func TestFiguresPairTheirRowsAndShowATie(t *testing.T) {
 	page, err := os.ReadFile("../../" + performanceFile)
 	if err != nil {
 		t.Fatal(err)
 	}
-	overlapping := regexp.MustCompile(`(?m)Running \|.*$`).
-		ReplaceAllString(string(page), "Running | 1 to 3 s | 2 to 4 s | 5 to 6 s |  |  | no difference measured |")
-	got, err := figures(overlapping)
+	tied := regexp.MustCompile(`(?m): start \|.*$`).
+		ReplaceAllString(string(page), ": start | 19 s | 20 s | 21 s |  |  | 0.95 (0.90 to 1.02), a tie |")
+	got, err := figures(tied)
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []string{" pods (no difference measured) | 1 to 3 s | 2 to 4 s |"}
+
+	want := []string{"`host-local` | 19 s | 20 s | 0.95 (0.90 to 1.02), a tie |"}
 	for _, workload := range regexp.MustCompile(`(?:Attach|Detach) ([^|(]+)`).FindAllStringSubmatch(got, -1) {
 		want = append(want, "Attach "+workload[1], "Detach "+workload[1])
 	}
