@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/test/lab"
 	"github.com/weftnet/weft/test/lab/image"
 	"github.com/weftnet/weft/test/manual"
@@ -27,21 +29,53 @@ func TestCiliumMigrationGuide(t *testing.T) {
 		succeeds(t, err)
 	})
 
-	r.step("on a fresh cluster")
+	r.step("on a fresh cluster, with Cilium's CRD")
+	restoreCRD := r.useCRDWithoutStatus()
 	r.run(manual.Command(t, "migrate/cilium.md", "helm install"))
 	r.healthyWithoutCNI()
+	r.readyWithoutStatus()
 	r.useDriverAndRollBack()
 	r.withdraw()
 	r.finishRemoval()
 
-	r.step("on an installed Weft")
+	r.step("on an installed Weft, with Weft's CRD")
+	restoreCRD()
 	r.run(manual.Command(t, "install.md", "helm install"))
 	r.turnOffCNITooEarly()
 	r.run(manual.Command(t, "migrate/cilium.md", "--wait --set networkDriver.enabled=true"))
 	r.healthyWithoutCNI()
+	r.prints(manual.Command(t, "migrate/cilium.md", "kubectl get ndnc -o wide"), r.node.Name+" … True True …")
 	r.useDriverAndRollBack()
 	r.withdraw()
 	r.finishRemoval()
+}
+
+// useCRDWithoutStatus removes from the node configs' CRD what Cilium's lacks.
+func (r *manualRig) useCRDWithoutStatus() (restore func()) {
+	const crd = "crd/ciliumnetworkdrivernodeconfigs.cilium.io"
+	versions := r.run("kubectl get " + crd + " -o jsonpath={.spec.versions}")
+	restore = func() {
+		_, err := r.cp.Kubectl(r.ctx(), "", "patch", crd, "--type=merge", `--patch={"spec":{"versions":`+versions+`}}`)
+		succeeds(r.t, err)
+	}
+	r.t.Cleanup(restore)
+
+	for _, part := range []string{"additionalPrinterColumns", "subresources", "schema/openAPIV3Schema/properties/status"} {
+		r.run("kubectl patch " + crd + " --type=json --patch='- {op: remove, path: /spec/versions/0/" + part + "}'")
+	}
+	return restore
+}
+
+// readyWithoutStatus runs the guide's checks for such a CRD.
+func (r *manualRig) readyWithoutStatus() {
+	r.t.Helper()
+	r.prints(manual.Command(r.t, "migrate/cilium.md", "kubectl get ndnc -o wide"), "NAME AGE")
+	r.prints(manual.Command(r.t, "migrate/cilium.md", "kubectl get resourceslices"), "… "+r.node.Name+"/trial …")
+
+	// Earlier scenarios may have left events about a config of the same name.
+	uid := r.run("kubectl get ndnc " + r.node.Name + " -o jsonpath={.metadata.uid}")
+	events := r.run(manual.Command(r.t, "migrate/cilium.md", "kubectl get events") + ",involvedObject.uid=" + uid)
+	assert.NotContains(r.t, events, "Warning")
 }
 
 // newChartRig returns a cluster whose runtimes do not call Weft. It has no Services.
@@ -94,7 +128,6 @@ func (r *manualRig) healthyWithoutCNI() {
 
 func (r *manualRig) useDriverAndRollBack() {
 	r.t.Helper()
-	r.prints(manual.Command(r.t, "migrate/cilium.md", "kubectl get ndnc -o wide"), r.node.Name+" … True True …")
 	listClaims := manual.Command(r.t, "migrate/cilium.md", "get claims")
 	if r.hasDummyLinks() {
 		r.pipe(fmt.Sprintf(dummyClaim, image.BusyboxName), "kubectl apply -f -")
