@@ -86,7 +86,7 @@ func TestMemory(t *testing.T) {
 	for _, c := range []struct {
 		pods, nads, limit int
 		how               string
-	}{{100, 100, 12, "streamed"}, {250, 1000, 16, "streamed"}, {250, 1000, 20, "listed"}} {
+	}{{100, 100, 12, "streamed"}, {250, 1000, 16, "streamed"}, {250, 1000, 18, "listed"}} {
 		t.Run(fmt.Sprintf("%d pods, %d NADs, %s", c.pods, c.nads, c.how), func(t *testing.T) {
 			s := kubetest.New(t)
 			if c.how == "listed" { // a server that streams no lists
@@ -94,7 +94,8 @@ func TestMemory(t *testing.T) {
 			}
 			fill(s, c.pods, c.nads)
 			cmd := exec.CommandContext(t.Context(), self)
-			cmd.Env = []string{followEnv + "=" + s.Kubeconfig(nil)}
+			// On a busy host, a concurrent collection ends late, and the heap grows meanwhile.
+			cmd.Env = []string{followEnv + "=" + s.Kubeconfig(nil), "GODEBUG=gcstoptheworld=2"}
 			cmd.Stderr = os.Stderr
 			in, err := cmd.StdinPipe()
 			if err != nil {
