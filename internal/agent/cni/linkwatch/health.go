@@ -24,7 +24,10 @@ const (
 )
 
 // fault is a host link that carries no traffic. The zero value means that there is none.
-type fault struct{ text, remedy string }
+type fault struct {
+	text, remedy string
+	podOnly      bool // the network may work for other pods, and the pod may have caused the fault
+}
 
 func (f fault) String() string {
 	if f == (fault{}) {
@@ -64,7 +67,7 @@ func (w *Watcher) checkHealth(i Interface, f fault, link string, next *State) {
 		w.opts.Emit(i.Sandbox.Pod(), i.Event(planner.ReasonLinkDown, f.text+noticed(h.since)+"; "+f.remedy, detail))
 	}
 	next.health[key] = h
-	if h.reported != (fault{}) {
+	if h.reported != (fault{}) && !h.reported.podOnly {
 		next.Down[i.Attachment.Network] = h.reported.String()
 	}
 }
@@ -83,7 +86,7 @@ func (h host) inspect(link *kernel.HostLink, base recordwatch.Base) fault {
 	switch want, uplinks := h.byName[base.Bridge], h.uplinks[bridge.Index]; {
 	case want != nil && want != bridge:
 		remedy := fmt.Sprintf(cause.RemedyRejoin, errtext.Word(link.Name, "LINK"), errtext.Word(want.Name, "BRIDGE"))
-		return fault{name + " is a port of " + bridge.Name + " instead of bridge " + want.Name, remedy}
+		return fault{text: name + " is a port of " + bridge.Name + " instead of bridge " + want.Name, remedy: remedy}
 	case !bridge.Up:
 		return stateOf("the node's link "+bridge.Name, bridge)
 	case len(uplinks) > 0 && !slices.ContainsFunc(uplinks, func(l *kernel.HostLink) bool { return l.Running }):
@@ -96,9 +99,9 @@ func (h host) inspect(link *kernel.HostLink, base recordwatch.Base) fault {
 func stateOf(name string, link *kernel.HostLink) fault {
 	switch {
 	case !link.Up:
-		return fault{name + " is down", fmt.Sprintf(cause.RemedyLinkUp, errtext.Word(link.Name, "LINK"))}
+		return fault{text: name + " is down", remedy: fmt.Sprintf(cause.RemedyLinkUp, errtext.Word(link.Name, "LINK"))}
 	case !link.Running:
-		return fault{name + " has no carrier", cause.RemedyCable}
+		return fault{text: name + " has no carrier", remedy: cause.RemedyCable}
 	}
 	return fault{}
 }

@@ -46,6 +46,9 @@ type watchedLink struct {
 	recorded, base recordwatch.Base
 	loss           Loss
 	since, emitted time.Time // when the loss was noticed, and its last event
+	// primaryLoss is why a primary interface is gone. That is reported as a fault, because a Loss would
+	// remove the interface from network-status and start a repair.
+	primaryLoss string
 }
 
 func (l *watchedLink) isLost() bool { return l.loss.Cause != "" }
@@ -58,9 +61,16 @@ func (w *Watcher) checkLoss(ctx context.Context, i Interface, recorded recordwat
 		l = watchedLink{recorded: recorded, base: h.resolve(recorded)}
 	}
 
-	ignored := w.opts.IgnoreLosses || recorded.Primary
-	switch loss := h.lossOf(l.base); {
-	case loss.Cause != "" && !ignored && (l.isLost() || w.confirm(ctx, i, recorded)):
+	loss := h.lossOf(l.base)
+	confirmedBefore := l.isLost() || l.primaryLoss != ""
+	gone := loss.Cause != "" && !w.opts.IgnoreLosses && (confirmedBefore || w.confirm(ctx, i, recorded))
+
+	switch {
+	case recorded.Primary && gone:
+		l.primaryLoss = loss.Cause
+	case recorded.Primary:
+		l.primaryLoss = ""
+	case gone:
 		loss.Interface, l.since = i, cmp.Or(l.since, time.Now())
 		l.loss = loss
 		w.reportLoss(&l, next)
