@@ -162,6 +162,13 @@ func (n *node) work(ctx context.Context, w workload) (err error) {
 	return err
 }
 
+// forgetPathMTUs removes what a pod has learned from earlier connections. For IPv6, a path MTU counts as a host
+// route, which wg-quick's rules prefer to the tunnel, and the kernel may drop it earlier in one pod than in another.
+func (n *node) forgetPathMTUs(ctx context.Context, w workload) error {
+	_, err := n.inPod(ctx, w, "ip -6 route flush cache")
+	return err
+}
+
 func (n *node) detach(ctx context.Context, w workload) error {
 	return n.CNI(nil).DelNetworkList(ctx, n.network, n.sandboxes[w.name].Runtime())
 }
