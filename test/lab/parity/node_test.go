@@ -164,6 +164,8 @@ func (n *node) work(ctx context.Context, w workload) (err error) {
 
 // forgetPathMTUs removes what a pod has learned from earlier connections. For IPv6, a path MTU counts as a host
 // route, which wg-quick's rules prefer to the tunnel, and the kernel may drop it earlier in one pod than in another.
+//
+// Call it before work: the kernel cannot delete an entry once a more specific route covers its destination.
 func (n *node) forgetPathMTUs(ctx context.Context, w workload) error {
 	_, err := n.inPod(ctx, w, "ip -6 route flush cache")
 	return err

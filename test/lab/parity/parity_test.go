@@ -77,8 +77,8 @@ func (c *comparison) runWorkloads(t *testing.T, all []workload) (complete bool) 
 	c.onNodes(t, supported, func(n *node, w workload) error { return n.attach(t.Context(), w) })
 	t.Run("attached", func(t *testing.T) { c.compare(t, all, attached) })
 
-	c.onNodes(t, supported, func(n *node, w workload) error { return n.work(t.Context(), w) })
 	c.onNodes(t, supported, func(n *node, w workload) error { return n.forgetPathMTUs(t.Context(), w) })
+	c.onNodes(t, supported, func(n *node, w workload) error { return n.work(t.Context(), w) })
 	// The agent reports these last, so it has by then also seen what the other workloads did.
 	for _, w := range supported {
 		if w.awaits != "" {
