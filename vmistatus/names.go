@@ -78,7 +78,7 @@ func (c Code) Meaning() string {
 	case AddressConflict:
 		return "the guest does not use the pod's address (not reported for masquerade, where that is normal)"
 	case NoGuestAddress:
-		return "the pod has an address, but the guest has no usable one in that family: DHCP is pending or failed"
+		return "the pod has an address, but the guest has no usable one in that family: DHCP is pending or failed, or the link is down"
 	case GuestOnlyLimit:
 		return "some guest-only interfaces were omitted, starting with those that have no usable address"
 	case AddressLimit:

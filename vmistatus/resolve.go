@@ -34,14 +34,18 @@ func (m *merger) resolve(entries []entry) {
 	m.warnUnusedCaches()
 }
 
-// text returns the first value that the field's sources offer.
+// text returns the sanitized value of a field, and its origin.
 func (m *merger) text(e *entry, f Field) (string, Origin) {
+	v, origin := m.firstValue(e, f)
+	return m.sanitize(e.name, f, v), origin
+}
+
+// firstValue returns the first value that the field's sources offer.
+func (m *merger) firstValue(e *entry, f Field) (string, Origin) {
 	for _, s := range m.rules(e)[f] {
-		v := m.valueFrom(s, f, e)
-		if v == "" {
-			continue
+		if v := m.valueFrom(s, f, e); v != "" {
+			return v, Origin{s, ruleOf(e.kind, s, f)}
 		}
-		return m.sanitize(e.name, f, v), Origin{s, ruleOf(e.kind, s, f)}
 	}
 	return "", Origin{}
 }
