@@ -19,7 +19,8 @@ type Value struct {
 
 // Values explains entry i. It lists each field that has a value or was cleared by a rule.
 func (r *Result) Values(i int) []Value {
-	e, why := &r.Interfaces[i], &r.Explain[i]
+	e := &r.Interfaces[i]
+	why := &r.Explain[i]
 	queues := ""
 	if e.QueueCount != 0 {
 		queues = strconv.Itoa(int(e.QueueCount))

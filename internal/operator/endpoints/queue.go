@@ -63,7 +63,8 @@ func (r *roundRobin) Pop() task {
 	if len(tasks) == 1 {
 		delete(r.waiting, namespace)
 	} else {
-		r.turns, r.waiting[namespace] = append(r.turns, namespace), tasks[1:]
+		r.turns = append(r.turns, namespace)
+		r.waiting[namespace] = tasks[1:]
 	}
 	return tasks[0]
 }
