@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -66,25 +67,17 @@ func TestOutcomes(t *testing.T) {
 		{name: "deep", text: strings.Repeat("[", 200<<10), err: "exceeded max depth"},
 	} {
 		root := t.TempDir()
-		if err := os.MkdirAll(filepath.Join(root, "uid"), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(filepath.Join(root, "uid", "red"), []byte(r.text), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.MkdirAll(filepath.Join(root, "uid"), 0o755))
+		require.NoError(t, os.WriteFile(filepath.Join(root, "uid", "red"), []byte(r.text), 0o644))
 
 		got, err := podcache.New(root).Read("uid", "red")
-		if diff := cmp.Diff(r.want, got); diff != "" {
-			t.Errorf("%s (-want +got):\n%s", r.name, diff)
-		}
+		assert.Equal(t, r.want, got, r.name)
 		if r.err == "" {
 			assert.NoError(t, err, r.name)
 		} else {
 			assert.ErrorContains(t, err, r.err, r.name)
 		}
-		if errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("%s: reported as a missing file", r.name)
-		}
+		assert.NotErrorIs(t, err, fs.ErrNotExist, r.name)
 	}
 }
 
@@ -93,19 +86,13 @@ func TestPathsStayInRoot(t *testing.T) {
 	top := t.TempDir()
 	secret := filepath.Join(top, "secret")
 	root := filepath.Join(top, "root")
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 
-	must(os.WriteFile(secret, []byte(`{"podIP": "10.6.6.6"}`), 0o644))
-	must(os.MkdirAll(filepath.Join(root, "uid", "dir"), 0o755))
-	must(os.Symlink("../../secret", filepath.Join(root, "uid", "link")))
-	must(os.Symlink(secret, filepath.Join(root, "uid", "absolute")))
-	must(os.Symlink("..", filepath.Join(root, "up")))
-	must(unix.Mkfifo(filepath.Join(root, "uid", "pipe"), 0o644))
+	require.NoError(t, os.WriteFile(secret, []byte(`{"podIP": "10.6.6.6"}`), 0o644))
+	require.NoError(t, os.MkdirAll(filepath.Join(root, "uid", "dir"), 0o755))
+	require.NoError(t, os.Symlink("../../secret", filepath.Join(root, "uid", "link")))
+	require.NoError(t, os.Symlink(secret, filepath.Join(root, "uid", "absolute")))
+	require.NoError(t, os.Symlink("..", filepath.Join(root, "up")))
+	require.NoError(t, unix.Mkfifo(filepath.Join(root, "uid", "pipe"), 0o644))
 
 	c := podcache.New(root)
 	for _, at := range [][2]string{
@@ -122,18 +109,19 @@ func TestPathsStayInRoot(t *testing.T) {
 		{"uid", "a\x00b"},
 	} {
 		got, err := c.Read(types.UID(at[0]), at[1])
-		if err == nil || errors.Is(err, fs.ErrNotExist) || got.PodIP != "" {
-			t.Errorf("%q: read %v, error %v", at, got, err)
-		}
+		assert.Error(t, err, "read of %q", at)
+		assert.NotErrorIs(t, err, fs.ErrNotExist, "read of %q", at)
+		assert.Empty(t, got.PodIP, "read of %q", at)
+
 		errWrite := c.Write(types.UID(at[0]), at[1], vmistatus.PodRead{})
 		if replaceable := slices.Contains([]string{"link", "absolute", "pipe"}, at[1]); !replaceable {
 			assert.Error(t, errWrite, "write to %q", at)
 		}
 	}
 
-	if b, err := os.ReadFile(secret); err != nil || !strings.Contains(string(b), "10.6.6.6") {
-		t.Errorf("the file outside was written: %s %v", b, err)
-	}
+	outside, err := os.ReadFile(secret)
+	require.NoError(t, err)
+	assert.Contains(t, string(outside), "10.6.6.6", "the file outside the root")
 }
 
 func FuzzParse(f *testing.F) {
