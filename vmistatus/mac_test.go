@@ -19,6 +19,7 @@ func TestSameMAC(t *testing.T) {
 			t.Errorf("digits of %s: %s, %v", s, digits, ok)
 		}
 	}
+
 	for i := range len(mac) { // changing any byte must break the match
 		for c := range 256 {
 			if byte(c) == mac[i] || byte(c)|0x20 == mac[i] && mac[i] >= 'a' || mac[i] == ':' && (c == '-' || c == '.') {
@@ -29,11 +30,13 @@ func TestSameMAC(t *testing.T) {
 			}
 		}
 	}
+
 	for _, s := range []string{"", "00:00:00:00:00:00", "00:00:00:00:00:00:00:00", "000000000000", "0:0:0:0:0:0"} {
 		if vmistatus.SameMAC(s, s) {
 			t.Errorf("%q names an interface", s)
 		}
 	}
+
 	// Right length, misplaced colon.
 	for _, s := range []string{"5:254:00:ab:cd:ef", "52:54:00:ab:cde:f", "525:4:00:ab:cd:ef", "52:54:00:ab:cd:e:", ":2:54:00:ab:cd:ef"} {
 		if _, ok := vmistatus.MACDigits(s); ok {
