@@ -10,6 +10,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/weftnet/weft/internal/agent/cni/linkwatch"
@@ -27,6 +28,14 @@ func newIdleEnforcer(t *testing.T, manifests string) (*Enforcer, *kubetest.Serve
 	kerneltest.LoopbackUp(t)
 	server := kubetest.New(t)
 	server.Apply(manifests)
+
+	e := startCaches(t, server)
+	eventually.True(t, "the caches", func() bool { return wake.Closed(e.Cluster.Synced()) && wake.Closed(e.caches.policies.Synced()) })
+	return e, server
+}
+
+func startCaches(t *testing.T, server *kubetest.Server) *Enforcer {
+	t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	cluster, err := informers.New(informers.Config{NodeName: "n1", Kubeconfig: server.Kubeconfig(nil), Policies: true}, log)
 	if err != nil {
@@ -38,8 +47,25 @@ func newIdleEnforcer(t *testing.T, manifests string) (*Enforcer, *kubetest.Serve
 	t.Cleanup(e.queue.ShutDown)
 	running.Go(func() { cluster.Run(t.Context()) })
 	running.Go(func() { e.caches.run(t.Context()) })
-	eventually.True(t, "the caches", func() bool { return wake.Closed(cluster.Synced()) && wake.Closed(e.caches.policies.Synced()) })
-	return e, server
+	return e
+}
+
+// Old policies would remove filters. The node's pods must not wait for etcd, because every ADD waits for them.
+func TestOnlyTheNodesPodsComeFromTheCacheOfALaggingServer(t *testing.T) {
+	kerneltest.LoopbackUp(t)
+	server := kubetest.New(t)
+	server.ListOnlyFromCache(true)
+
+	e := startCaches(t, server)
+
+	eventually.True(t, "the node's pods", func() bool { return wake.Closed(e.Cluster.Synced()) })
+	eventually.True(t, "the answers", func() bool { return !e.caches.policies.Loading() && !e.caches.namespaces.Loading() })
+	assert.False(t, wake.Closed(e.caches.policies.Synced()), "the policies count as complete")
+	assert.False(t, wake.Closed(e.caches.namespaces.Synced()), "the namespaces count as complete")
+
+	server.ListOnlyFromCache(false)
+	eventually.NoError(t, "the policies", e.caches.policies.SyncError)
+	eventually.NoError(t, "the namespaces", e.caches.namespaces.SyncError)
 }
 
 func TestPoliciesAreParsedOnlyWhileTheirNamespaceHasALocalPod(t *testing.T) {

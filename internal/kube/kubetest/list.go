@@ -36,8 +36,20 @@ func (s *Server) StreamLists(stream bool) {
 	s.unstreamed = !stream
 }
 
+// ListOnlyFromCache sets whether the server fails each list that must be current, as one does that has lost etcd.
+// The real one takes up to a minute for that.
+func (s *Server) ListOnlyFromCache(only bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.lacksEtcd = only
+}
+
 // list returns one page. The lock is held.
 func (s *Server) list(req Request, query url.Values) (int, any) {
+	if s.lacksEtcd && query.Get("resourceVersion") == "" {
+		return statusObject(http.StatusGatewayTimeout, "etcd does not answer")
+	}
+
 	left := remainder{version: s.version}
 	if token, err := strconv.Atoi(query.Get("continue")); err == nil {
 		left = s.remainders[token]

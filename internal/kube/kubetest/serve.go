@@ -75,7 +75,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	s.changed = make(chan struct{})
 	allowed := s.tokens == nil || slices.Contains(s.tokens, strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "))
 	ok = ok && !s.withheld[req.Resource]
-	refusesStream := s.unstreamed && r.URL.Query().Has("sendInitialEvents")
+	refusesStream := (s.unstreamed || s.lacksEtcd) && r.URL.Query().Has("sendInitialEvents")
 	enc := s.encoderFor(req, r)
 	w = paddingWriter{w, s.padding}
 	s.mu.Unlock()

@@ -49,6 +49,7 @@ type Server struct {
 
 	remainders []remainder // of paged lists
 	unstreamed bool
+	lacksEtcd  bool
 	expanders  map[string]Expander // by resource
 }
 
