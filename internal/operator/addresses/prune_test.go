@@ -20,8 +20,10 @@ import (
 	"k8s.io/client-go/tools/events"
 
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/ipam/lease"
 	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/tenant"
 )
 
 // claimCluster has leases, and at most one pod, which both db-0 and the VM db select.
@@ -76,7 +78,8 @@ type pruneRig struct {
 	claimCluster
 
 	t      *testing.T
-	ipam   string // of the NAD, or "" if it is deleted
+	ipam   string       // of the NAD, or "" if it is deleted
+	rules  tenant.Rules // of the NAD
 	claims []lease.Claim
 	pruner pruner
 	events *events.FakeRecorder
@@ -130,6 +133,7 @@ func (r *pruneRig) keeps(d time.Duration, want string) {
 		var networks []lease.Network
 		if r.ipam != "" {
 			networks = append(networks, lease.ParseNetwork("ns/data", `{"type":"macvlan","ipam":{"type":"weft-ipam",`+r.ipam+`}}`))
+			networks[0].Rules = r.rules
 		}
 		networks = append(networks, lease.ParseNetwork("ns/apart", `{"type":"macvlan","ipam":{"type":"weft-ipam","network_name":"apart",`+sticky+`}}`))
 		awaited := awaitedLeases(r.claims, lease.NewClaimIndex(leases, networks))
@@ -167,6 +171,10 @@ func (r *pruneRig) raised() (all []string) {
 func TestAddressIsReleasedAfterAnHourWithoutNeed(t *testing.T) {
 	const dual, excluding = sticky + `,"ipRanges":[{"range":"fd00::/64"}]`, sticky + `,"exclude":["10.0.0.1"]`
 	const zones = `"sticky":true,"ranges":[[{"nodes":{"zone":"a"},"use":{"subnet":"10.0.0.0/24"}},{"nodes":{"zone":"b"},"use":{"subnet":"10.9.0.0/24"}}]]`
+	withDevice := elsewhere.DeepCopy()
+	withDevice.Spec.ResourceClaims = []corev1.PodResourceClaim{{Name: "nic"}}
+	ofJob := elsewhere.DeepCopy()
+	ofJob.OwnerReferences[0].Kind = "Job"
 
 	for name, c := range map[string]struct {
 		ipam, ips, owner string
@@ -188,6 +196,7 @@ func TestAddressIsReleasedAfterAnHourWithoutNeed(t *testing.T) {
 		},
 		"during a migration":    {ipam: sticky, ips: "10.0.0.9* 10.9.0.1*", left: "10.0.0.9 10.9.0.1"},
 		"stale cache":           {ipam: sticky, ips: "10.0.0.9* 10.0.0.1+", left: "10.0.0.9 10.0.0.1"},
+		"held on a deleted NAD": {ips: "10.0.0.9* 10.0.0.1", left: "10.0.0.9 10.0.0.1"},
 		"half released":         {ipam: dual, ips: "10.0.0.9* fd00::9", left: "10.0.0.9 fd00::9"},
 		"only the old one held": {ipam: sticky, ips: "10.0.0.9 10.9.0.1*", left: "10.0.0.9 10.9.0.1"},
 		"scaled down":           {ipam: sticky, ips: "10.0.0.9", owner: "StatefulSet", left: "10.0.0.9"},
@@ -211,6 +220,10 @@ func TestAddressIsReleasedAfterAnHourWithoutNeed(t *testing.T) {
 			pod:   podWith(corev1.PodRunning, "x, ns/data@net1", primary),
 			left:  "10.0.0.9",
 		},
+		"pod reports no network":  {ipam: sticky, ips: "10.0.0.9", owner: "StatefulSet", pod: podWith(corev1.PodRunning, "", ""), left: "10.0.0.9"},
+		"pod has a ResourceClaim": {ipam: sticky, ips: "10.0.0.9", owner: "StatefulSet", pod: withDevice, left: "10.0.0.9"},
+		"launcher without a VMI":  {ipam: sticky, ips: "10.0.0.9", owner: "VirtualMachine", pod: podWith(corev1.PodRunning, "", primary), left: "10.0.0.9"},
+		"a Job has the VM's name": {ipam: sticky, ips: "10.0.0.9", owner: "VirtualMachine", pod: ofJob, left: "10.0.0.9"},
 		"node's own network": {
 			ipam:  sticky,
 			ips:   "10.0.0.9",
@@ -332,5 +345,32 @@ func TestFailedListOfLaunchersReleasesNothing(t *testing.T) {
 
 		r.errList = nil
 		r.keeps(3*time.Hour, "")
+	})
+}
+
+func TestScaleDownJustBeforeTheReleaseKeepsTheAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newPruneRig(t, sticky, "10.0.0.9", "StatefulSet")
+		r.pod = elsewhere
+		r.keeps(time.Hour, "10.0.0.9")
+
+		r.pod = nil
+
+		r.keeps(time.Hour, "10.0.0.9")
+	})
+}
+
+func TestClaimThatMayNotChooseAnotherAddressKeepsItsOwn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newPruneRig(t, sticky, "10.0.0.1", "StatefulSet")
+		r.rules = tenant.Rules{Limited: true, Namespaces: "other"}
+
+		r.claims[0].Annotations = map[string]string{ipam.ClaimAnnotation: "10.0.0.2"}
+		r.claims = append(r.claims, lease.Claim{
+			ObjectMeta: metav1.ObjectMeta{Namespace: "other", Name: "fixed", UID: "other", Annotations: map[string]string{ipam.ClaimAnnotation: "10.0.0.1"}},
+			Spec:       lease.ClaimSpec{Network: "ns/data"},
+		})
+
+		r.keeps(2*time.Hour, "10.0.0.1")
 	})
 }
