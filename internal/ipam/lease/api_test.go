@@ -58,7 +58,9 @@ func TestBrokenServer(t *testing.T) {
 		"a proxy":    {&brokenServer{code: 200, body: `{"metadata":{}}`}, writeAttempts, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			a, r, start := tt.server.allocator(), one, time.Now()
+			a := tt.server.allocator()
+			r := one
+			start := time.Now()
 			r.Tokens = []string{"t"}
 			a.spaces[r.Network] = &spaceList{loaded: make(chan struct{})}
 			close(a.spaces[r.Network].loaded)

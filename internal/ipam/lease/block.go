@@ -102,7 +102,8 @@ func (p *picker) list(ctx context.Context, at place, b *block) error {
 	}
 	for _, addr := range addrs {
 		if blockOf(at.addr).Contains(addr) {
-			b.listed[offset(addr)], b.taken[offset(addr)] = true, true
+			b.listed[offset(addr)] = true
+			b.taken[offset(addr)] = true
 		}
 	}
 	b.version = version

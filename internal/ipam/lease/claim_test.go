@@ -23,7 +23,8 @@ func (sc scene) same(first, second *sandbox) *sandbox {
 }
 
 func TestVMRestart(t *testing.T) {
-	w, r := newScene(t), withClaim(sparse, "vm")
+	w := newScene(t)
+	r := withClaim(sparse, "vm")
 	w.newClaim("vm")
 	first := w.add(w.a, w.launcher("first"), r)
 	w.sent("first start", 3, 3)
@@ -38,7 +39,8 @@ func TestVMRestart(t *testing.T) {
 }
 
 func TestVMMigration(t *testing.T) {
-	w, r := newScene(t), withClaim(dual, "vm")
+	w := newScene(t)
+	r := withClaim(dual, "vm")
 	w.startOperator()
 	w.newClaim("vm")
 	source := w.add(w.a, w.launcher("vmi"), r)
@@ -54,9 +56,11 @@ func TestVMMigration(t *testing.T) {
 }
 
 func TestConcurrentFirstUseOfClaim(t *testing.T) {
-	w, r := newScene(t), withClaim(sparse, "vm")
+	w := newScene(t)
+	r := withClaim(sparse, "vm")
 	w.newClaim("vm")
-	first, second := w.startAdd(w.a, w.launcher("vmi"), r), w.startAdd(w.b, w.launcher("vmi"), r)
+	first := w.startAdd(w.a, w.launcher("vmi"), r)
+	second := w.startAdd(w.b, w.launcher("vmi"), r)
 	w.same(w.wait(first), w.wait(second))
 	w.leasesAfter(0, 2)
 	w.startOperator()
@@ -106,7 +110,8 @@ func TestClaimStatus(t *testing.T) {
 		"another request": {"10.0.0.2/24", asking(request("10.0.0.1-10.0.0.9/24"), onlyAddr), nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w, r := newScene(t), withClaim(tt.request, "vm")
+			w := newScene(t)
+			r := withClaim(tt.request, "vm")
 			w.addWants(ErrClaim, w.a, w.launcher("vmi"), r)
 			w.newClaim("vm", tt.ip)
 			s := w.addWants(tt.want, w.a, w.launcher("vmi"), r)

@@ -106,7 +106,8 @@ func TestForeignLeasesAreBounded(t *testing.T) {
 }
 
 func TestClaimKeepsOnlyAnAddressThatItsPodHasHad(t *testing.T) {
-	w, r := newScene(t), sticky(lowest(sparse))
+	w := newScene(t)
+	r := sticky(lowest(sparse))
 	first := w.gets("10.1.0.1", w.a, w.replica("web-0"), r)
 	if err := w.decline(first); err != nil {
 		t.Fatal(err)

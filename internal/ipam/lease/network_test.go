@@ -25,20 +25,23 @@ func (sc scene) gets(want string, n *simNode, pod Reference, r ipam.Request) *sa
 }
 
 func TestRunningPodsFollowNetworkName(t *testing.T) {
-	w, r := newScene(t), lowest(sparse)
+	w := newScene(t)
+	r := lowest(sparse)
 	old := w.gets("10.1.0.1", w.a, w.barePod(), r)
 	w.rename("red")
 	w.settle()
 	// Another NAD in the new space knows nothing of the old one.
 	neighbour := r
-	neighbour.Network, neighbour.Space = "other/net", "red"
+	neighbour.Network = "other/net"
+	neighbour.Space = "red"
 	w.gets("10.1.0.2", w.b, w.barePod(), neighbour)
 	w.del(old)
 	w.leasesAfter(time.Second, 1)
 }
 
 func TestNetworkNameChangesWhileAgentsAreDown(t *testing.T) {
-	w, r := newScene(t), lowest(sparse)
+	w := newScene(t)
+	r := lowest(sparse)
 	old := w.gets("10.1.0.1", w.a, w.barePod(), r)
 	w.a.stopAgent()
 	w.b.stopAgent()
@@ -49,7 +52,8 @@ func TestNetworkNameChangesWhileAgentsAreDown(t *testing.T) {
 
 	// A separate segment may use the address, which is the purpose of network_name.
 	separate := r
-	separate.Network, separate.Space = "ns/separate", "blue"
+	separate.Network = "ns/separate"
+	separate.Space = "blue"
 	w.sandboxes = w.sandboxes[1:]
 	w.gets("10.1.0.1", w.b, w.barePod(), separate)
 }
@@ -57,8 +61,10 @@ func TestNetworkNameChangesWhileAgentsAreDown(t *testing.T) {
 // twin adds the NAD other/net, with the same range, and puts both on the given segments.
 func (sc scene) twin(space, segment string) ipam.Request {
 	r := lowest(sparse)
-	r.Network, r.Space = "other/net", space
-	sc.network.Segment, sc.network.Ranges = "br1", r.Ranges
+	r.Network = "other/net"
+	r.Space = space
+	sc.network.Segment = "br1"
+	sc.network.Ranges = r.Ranges
 	for _, n := range sc.nodes {
 		n.agent.SetNetwork(sc.network)
 		n.agent.SetNetwork(Network{Name: r.Network, Type: ipam.Type, Space: space, Segment: segment, Ranges: r.Ranges})
@@ -67,14 +73,16 @@ func (sc scene) twin(space, segment string) ipam.Request {
 }
 
 func TestTwoNADsOfOneSegmentGetNetworkName(t *testing.T) {
-	w, r := newScene(t), lowest(sparse)
+	w := newScene(t)
+	r := lowest(sparse)
 	w.stop(w.gets("10.1.0.1", w.a, w.replica("web-0"), sticky(r)))
 	w.gets("10.1.0.2", w.a, w.barePod(), r)
 	twin := w.twin("red", "br1") // it never had a lease without the name
 	w.gets("10.1.0.3", w.b, w.barePod(), twin)
 	w.gets("10.1.0.4", w.a, w.barePod(), r)
 	for range 10 { // the world fails the test on a duplicate
-		first, second := w.startAdd(w.a, w.barePod(), r), w.startAdd(w.b, w.barePod(), twin)
+		first := w.startAdd(w.a, w.barePod(), r)
+		second := w.startAdd(w.b, w.barePod(), twin)
 		if err := cmp.Or(w.wait(first).err, w.wait(second).err); err != nil {
 			t.Fatal(err)
 		}
@@ -125,10 +133,12 @@ func TestRecreatedNADCountsAsEdited(t *testing.T) {
 }
 
 func TestSwitchFromHostLocal(t *testing.T) {
-	w, r := newScene(t), lowest(sparse)
+	w := newScene(t)
+	r := lowest(sparse)
 	w.ranges = sparse
 	w.useHostLocal()
-	first, twin := w.hostLocalPod(w.a, w.barePod()), w.hostLocalPod(w.b, w.barePod()) // both have 10.1.0.1
+	first := w.hostLocalPod(w.a, w.barePod())
+	twin := w.hostLocalPod(w.b, w.barePod()) // both have 10.1.0.1
 	w.leasesAfter(2*time.Hour, 0)
 	w.edit(func(n *Network) { n.Type = ipam.Type })
 	w.run(watchLag)
@@ -163,13 +173,15 @@ func TestAddressesOfEveryPodGetNoLease(t *testing.T) {
 	w.useHostLocal()
 	w.hostLocalPod(w.a, w.barePod())
 	w.edit(func(n *Network) {
-		n.Type, n.Static = ipam.Type, []ipam.Address{{Address: netip.PrefixFrom(onlyAddr, 16)}}
+		n.Type = ipam.Type
+		n.Static = []ipam.Address{{Address: netip.PrefixFrom(onlyAddr, 16)}}
 	})
 	w.leasesAfter(time.Minute, 0)
 }
 
 func TestNodeNeverPicksAddressThatItHolds(t *testing.T) {
-	w, r := newScene(t), lowest(sparse)
+	w := newScene(t)
+	r := lowest(sparse)
 	first := w.gets("10.1.0.1", w.a, w.barePod(), r)
 	w.add(w.a, w.barePod(), request("fd00::1-fd00::9/64"))
 	w.run(time.Minute)
@@ -180,7 +192,8 @@ func TestNodeNeverPicksAddressThatItHolds(t *testing.T) {
 }
 
 func TestFirstAddressesOfNetworkShareOneList(t *testing.T) {
-	w, r := newScene(t), sparse
+	w := newScene(t)
+	r := sparse
 	r.Network = "ns/new"
 	w.add(w.a, w.barePod(), r, r, r)
 	w.sent("the first three addresses", 4, 4)

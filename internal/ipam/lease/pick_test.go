@@ -31,7 +31,8 @@ func (sc scene) addGets(n *simNode, r ipam.Request, i uint64) {
 
 func TestLowestListsAtMostFourBlocks(t *testing.T) {
 	for _, leased := range []uint64{1000, exactLowest - 2, exactLowest + 1, 10000, 59000} {
-		w, r := newScene(t), lowest(sparse)
+		w := newScene(t)
+		r := lowest(sparse)
 		w.occupy(r, leased)
 		w.addGets(w.a, r, leased)
 		if lists := w.count("list block"); lists > 4 {
@@ -42,7 +43,8 @@ func TestLowestListsAtMostFourBlocks(t *testing.T) {
 }
 
 func TestLowestIsExactInTheFirstBlocks(t *testing.T) {
-	w, r := newScene(t), lowest(sparse)
+	w := newScene(t)
+	r := lowest(sparse)
 	w.occupy(r, exactLowest)
 	for _, i := range []uint64{7, 1500, 2500, 3500} {
 		w.release(r, i)
@@ -54,7 +56,8 @@ func TestLowestIsExactInTheFirstBlocks(t *testing.T) {
 
 func TestLowestStaysDenseWhilePodsAreReplaced(t *testing.T) {
 	const leased = 7000
-	w, r := newScene(t), lowest(sparse)
+	w := newScene(t)
+	r := lowest(sparse)
 	w.occupy(r, leased)
 	for i := range uint64(300) {
 		w.release(r, i*997%leased)
@@ -67,7 +70,8 @@ func TestLowestStaysDenseWhilePodsAreReplaced(t *testing.T) {
 }
 
 func TestLowestFindsTheLastFreeAddress(t *testing.T) {
-	w, r := newScene(t), lowest(request("10.0.0.1-10.0.31.254/19"))
+	w := newScene(t)
+	r := lowest(request("10.0.0.1-10.0.31.254/19"))
 	w.occupy(r, 8190)
 	w.release(r, 2500)
 	w.addGets(w.a, r, 2500)
@@ -75,7 +79,8 @@ func TestLowestFindsTheLastFreeAddress(t *testing.T) {
 }
 
 func TestLargeFullRangeIsListedOnce(t *testing.T) {
-	w, r := newScene(t), request("10.0.0.1-10.0.15.254/20")
+	w := newScene(t)
+	r := request("10.0.0.1-10.0.15.254/20")
 	w.occupy(r, 4094)
 	for range 40 {
 		w.addWants(ErrFull, w.a, w.barePod(), r)
@@ -117,7 +122,8 @@ func TestLargeFullRangeIsListedOnce(t *testing.T) {
 
 // Such an address becomes free without an event that the watch would show.
 func TestFullRangeWithUnlistedAddressIsListedAgain(t *testing.T) {
-	w, r := newScene(t), request("10.0.0.1-10.0.1.254/23")
+	w := newScene(t)
+	r := request("10.0.0.1-10.0.1.254/23")
 	w.occupy(r, 510)
 	w.mem.leases[Name("", onlyAddr)].Labels = nil
 	for range 2 {
@@ -130,7 +136,8 @@ func TestFullRangeWithUnlistedAddressIsListedAgain(t *testing.T) {
 }
 
 func TestFailedListsBackOff(t *testing.T) {
-	w, r := newScene(t), lowest(single)
+	w := newScene(t)
+	r := lowest(single)
 	w.inject("list block", loseRequest, 7)
 	for _, seconds := range []time.Duration{1, 2, 4, 8, 16, 30, 30} {
 		w.addWants(errNoAnswer, w.a, w.barePod(), r)
@@ -151,7 +158,8 @@ func TestRetriesOnFullRangeLeaseNothingElse(t *testing.T) {
 		"two networks": {request(v6), lowest(request(v4))},
 	} {
 		w := newScene(t)
-		holder, pod := w.add(w.b, w.barePod(), one), w.replica("web-0")
+		holder := w.add(w.b, w.barePod(), one)
+		pod := w.replica("web-0")
 		w.addWants(ErrFull, w.a, pod, requests...)
 		w.count("create")
 		for range 20 {

@@ -36,7 +36,8 @@ func TestPodGetsItsAddressesBackAfterARebootWithoutRecords(t *testing.T) {
 
 func TestStickyAddressReturnsUnderAnotherInterfaceName(t *testing.T) {
 	w := newScene(t)
-	pod, plugged := w.replica("web-0"), sticky(sparse)
+	pod := w.replica("web-0")
+	plugged := sticky(sparse)
 	plugged.Interface = "net7"
 	first := w.add(w.a, pod, plugged)
 

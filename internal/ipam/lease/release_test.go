@@ -67,7 +67,8 @@ func TestDelNeverComes(t *testing.T) {
 
 func TestDelDuringOutage(t *testing.T) {
 	w := newScene(t)
-	first, second := w.add(w.a, w.barePod(), sparse), w.add(w.b, w.barePod(), sparse)
+	first := w.add(w.a, w.barePod(), sparse)
+	second := w.add(w.b, w.barePod(), sparse)
 	w.a.stopAgent()
 	w.b.partitioned = true
 	w.del(first)
@@ -100,7 +101,8 @@ func TestPartitionedNode(t *testing.T) {
 	w := newScene(t)
 	w.startOperator()
 	w.add(w.a, w.replica("web-0"), sticky(one))
-	w.a.partitioned, w.a.Ready = true, false
+	w.a.partitioned = true
+	w.a.Ready = false
 	successor := w.replica("web-0")
 	w.run(2 * nodeGrace)
 	w.addWants(ErrInUse, w.b, successor, sticky(one))
@@ -142,8 +144,11 @@ func TestDelayForDeletedNodeIsConfigurable(t *testing.T) {
 }
 
 func TestReleaseNodeKeepsLaterHolders(t *testing.T) {
-	store, ctx := NewMemory(), t.Context()
-	dead, other, later := Holder{Node: "dead", Token: "1"}, Holder{Node: "other", Token: "2"}, Holder{Node: "dead", Token: "3"}
+	store := NewMemory()
+	ctx := t.Context()
+	dead := Holder{Node: "dead", Token: "1"}
+	other := Holder{Node: "other", Token: "2"}
+	later := Holder{Node: "dead", Token: "3"}
 	confirmed, _ := store.Create(ctx, Object("", "", onlyAddr, dead, other))
 	store.Update(ctx, withHolders(confirmed, []Holder{dead, other, later}))
 	err := ReleaseNode(ctx, store, confirmed, "dead")
@@ -218,7 +223,8 @@ func TestUnreadableRecord(t *testing.T) {
 	s := w.add(w.a, w.barePod(), one)
 	w.del(s)
 	w.deletePod(s.Pod)
-	s.unreadable, w.a.records[s.Record] = true, s
+	s.unreadable = true
+	w.a.records[s.Record] = s
 	w.leasesAfter(10*time.Minute, 1)
 	s.unreadable = false
 	w.leasesAfter(2*pollInterval, 0)

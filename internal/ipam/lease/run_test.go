@@ -40,8 +40,13 @@ func TestRun(t *testing.T) {
 		go a.Run(ctx)
 		for i := range 20 {
 			go func() { // both spaces fill up with the same addresses
-				id, red, blue := strconv.Itoa(i), single, lowest(single)
-				red.Tokens, blue.Tokens, blue.Space, blue.Network = []string{"red" + id}, []string{"blue" + id}, "blue", "ns/blue"
+				id := strconv.Itoa(i)
+				red := single
+				blue := lowest(single)
+				red.Tokens = []string{"red" + id}
+				blue.Tokens = []string{"blue" + id}
+				blue.Space = "blue"
+				blue.Network = "ns/blue"
 				if _, err := a.Allocate(ctx, Owner{Record: id}, []ipam.Request{red, blue}); err != nil {
 					t.Error(err)
 				}

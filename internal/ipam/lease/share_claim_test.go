@@ -11,7 +11,8 @@ import (
 )
 
 func TestClaimOfTheSameNameInAnotherNamespaceKeepsItsAddress(t *testing.T) {
-	w, r := newScene(t), withClaim(one, "vm")
+	w := newScene(t)
+	r := withClaim(one, "vm")
 	w.newClaim("vm")
 	w.del(w.add(w.a, w.launcher("first"), r))
 	w.leasesAfter(time.Second, 1)
@@ -22,7 +23,8 @@ func TestClaimOfTheSameNameInAnotherNamespaceKeepsItsAddress(t *testing.T) {
 }
 
 func TestReplicasDoNotShareTheAddressOfOneClaim(t *testing.T) {
-	w, r := newScene(t), withClaim(sparse, "web")
+	w := newScene(t)
+	r := withClaim(sparse, "web")
 	w.newClaim("web")
 	replica := func() Reference {
 		ref := w.barePod()

@@ -17,7 +17,8 @@ import (
 )
 
 func TestAddressOutsideRangesBelongsToOneWorkload(t *testing.T) {
-	w, r := newScene(t), outside(sparse, onlyAddr)
+	w := newScene(t)
+	r := outside(sparse, onlyAddr)
 	old := w.add(w.a, w.deployed("web"), r)
 	w.addWants(ErrFull, w.b, w.barePod(), one)
 	w.addWants(ErrInUse, w.b, w.barePod(), r)
@@ -40,7 +41,8 @@ func TestReplicasDoNotShareAddress(t *testing.T) {
 	}{
 		{"ReplicaSet", "a", ErrInUse}, {"StatefulSet", "b", ErrInUse}, {"DaemonSet", "b", ErrInUse}, {"DaemonSet", "a", nil}, {vmiKind, "b", nil},
 	} {
-		w, r := newScene(t), outside(request(), onlyAddr)
+		w := newScene(t)
+		r := outside(request(), onlyAddr)
 		pod := func(node string) Reference {
 			ref := w.barePod()
 			w.pods[ref.Name] = Pod{UID: ref.UID, Node: node, Workload: "web", Controller: metav1.OwnerReference{Kind: c.kind, UID: "same"}}
@@ -59,7 +61,8 @@ func (w scene) on(n Network) ipam.Request {
 	if w.segments == nil {
 		w.segments = map[string]string{}
 	}
-	n.Type, w.segments[n.Name] = ipam.Type, n.Segment
+	n.Type = ipam.Type
+	w.segments[n.Name] = n.Segment
 	for _, node := range w.nodes {
 		node.agent.SetNetwork(n)
 	}
@@ -70,8 +73,10 @@ func (w scene) on(n Network) ipam.Request {
 
 func TestAddressOutsideRangesIsUniquePerSegment(t *testing.T) {
 	w := newScene(t)
-	red, blue := w.on(Network{Name: "ns/red", Segment: "br1"}), w.on(Network{Name: "ns/blue", Segment: "br2"})
-	copyOfRed, unknown := w.on(Network{Name: "other/red", Segment: "br1"}), outside(request(), onlyAddr)
+	red := w.on(Network{Name: "ns/red", Segment: "br1"})
+	blue := w.on(Network{Name: "ns/blue", Segment: "br2"})
+	copyOfRed := w.on(Network{Name: "other/red", Segment: "br1"})
+	unknown := outside(request(), onlyAddr)
 	first := w.add(w.a, w.deployed("web"), red)
 	w.addWants(ErrInUse, w.b, w.barePod(), copyOfRed)
 	w.addWants(ErrInUse, w.b, w.barePod(), unknown)
@@ -109,7 +114,8 @@ func TestPickedAddressIsNotSharedWithinWorkload(t *testing.T) {
 func TestDeploymentWithImportedAddressRollsOut(t *testing.T) {
 	w := newScene(t)
 	old := w.importPod(w.a, onlyAddr)
-	old.workload, w.pods[old.Pod.Name] = "web", Pod{UID: old.Pod.UID, Workload: "web"}
+	old.workload = "web"
+	w.pods[old.Pod.Name] = Pod{UID: old.Pod.UID, Workload: "web"}
 	for _, n := range w.nodes[1:3] {
 		w.add(n, w.deployed("web"), outside(request(), onlyAddr))
 	}

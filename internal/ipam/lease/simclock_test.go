@@ -53,7 +53,8 @@ func (c *simClock) next(limit time.Duration) bool {
 		return false
 	}
 	e := c.events[last]
-	c.events, c.elapsed = c.events[:last], e.at
+	c.events = c.events[:last]
+	c.elapsed = e.at
 	e.do()
 	return true
 }
@@ -68,11 +69,14 @@ func (c *simClock) spawn(work func()) {
 				c.idle = append(c.idle, t)
 			}
 		})
-		t.resume, t.stop = func() { c.current = t; next(); c.current = nil }, stop
-		c.tasks, c.idle = append(c.tasks, t), append(c.idle, t)
+		t.resume = func() { c.current = t; next(); c.current = nil }
+		t.stop = stop
+		c.tasks = append(c.tasks, t)
+		c.idle = append(c.idle, t)
 	}
 	t := c.idle[len(c.idle)-1]
-	c.idle, t.work = c.idle[:len(c.idle)-1], work
+	c.idle = c.idle[:len(c.idle)-1]
+	t.work = work
 	c.after(0, t.resume)
 }
 
@@ -92,7 +96,9 @@ func (c *simClock) sleep(d time.Duration) {
 }
 
 func (c *simClock) each(n int, f func(int) error) []error {
-	errs, parent, left := make([]error, n), c.current, n
+	errs := make([]error, n)
+	parent := c.current
+	left := n
 	for i := range n {
 		c.spawn(func() {
 			errs[i] = f(i)

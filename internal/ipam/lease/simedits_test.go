@@ -56,8 +56,11 @@ func (w *world) hostLocalPod(n *simNode, pod Reference) *sandbox {
 	}
 	s := w.newSandbox(n, pod)
 	r := outside(request(), addr)
-	r.Interface, r.Tokens = "net1", []string{w.id()}
-	s.foreign, s.addrs, s.requests = true, []netip.Addr{addr}, []ipam.Request{r}
+	r.Interface = "net1"
+	r.Tokens = []string{w.id()}
+	s.foreign = true
+	s.addrs = []netip.Addr{addr}
+	s.requests = []ipam.Request{r}
 	s.results = []ipam.Result{{Addresses: []ipam.Address{{Address: netip.PrefixFrom(addr, 16)}}}}
 	n.records[s.Record] = s
 	n.changed(s.Record)

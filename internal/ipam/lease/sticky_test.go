@@ -21,7 +21,9 @@ func stickyNetworks(list string) (requests []ipam.Request) {
 		r := sticky(request(map[string]string{
 			"data": "10.1.0.1-10.1.255.254/16", "backup": "10.2.0.1-10.2.255.254/16", "copy": "10.3.0.1-10.3.255.254/16", "plain": "10.4.0.1-10.4.255.254/16",
 		}[name]))
-		r.Network, r.CNIName, r.Sticky = "ns/"+name, name, name != "plain"
+		r.Network = "ns/" + name
+		r.CNIName = name
+		r.Sticky = name != "plain"
 		if name == "copy" { // a copied NAD that has kept the CNI name
 			r.CNIName = "data"
 		}
@@ -31,7 +33,8 @@ func stickyNetworks(list string) (requests []ipam.Request) {
 }
 
 func TestStickyAddressesFollowTheirNetworks(t *testing.T) {
-	w, first := newScene(t), map[string]netip.Addr{}
+	w := newScene(t)
+	first := map[string]netip.Addr{}
 	w.startOperator()
 	for i, list := range []string{"data", "plain,data", "backup,data", "data,backup", "copy,backup,data", "backup", "data,copy", "copy,data,backup"} {
 		s := w.add(w.nodes[i%2], w.replica("web-0"), stickyNetworks(list)...)

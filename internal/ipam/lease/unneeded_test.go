@@ -77,7 +77,8 @@ func TestUnneededAddressIsHandedOverWithinOneAttempt(t *testing.T) {
 	w.idleClaims()
 	w.markUnneeded()
 	w.after(2*time.Second, w.freeWanted)
-	first, second := w.startAdd(w.b, w.barePod(), pair), w.startAdd(w.a, w.barePod(), pair)
+	first := w.startAdd(w.b, w.barePod(), pair)
+	second := w.startAdd(w.a, w.barePod(), pair)
 	if w.wait(first).err != nil || w.wait(second).err != nil {
 		t.Errorf("got %v and %v, want an address for each pod", first.err, second.err)
 	}
@@ -115,7 +116,8 @@ func TestEarlierAddressThatAnotherPodHasIsNotAwaited(t *testing.T) {
 
 func TestPodThatMovesToAnotherZoneRemembersItsAddress(t *testing.T) {
 	w := newScene(t)
-	zoneA, zoneB := sticky(one), sticky(request("10.0.1.1-10.0.1.1/24"))
+	zoneA := sticky(one)
+	zoneB := sticky(request("10.0.1.1-10.0.1.1/24"))
 	network := w.network
 	network.Ranges = slices.Concat(zoneA.Ranges, zoneB.Ranges)
 	w.b.agent.SetNetwork(network)

@@ -51,12 +51,15 @@ func (w *world) vmPod(vmi string) Reference {
 }
 
 func guest(r ipam.Request, ifName string) ipam.Request {
-	r.VM, r.Interface = true, ifName
+	r.VM = true
+	r.Interface = ifName
 	return r
 }
 
 func onNetwork(r ipam.Request, name, space string) ipam.Request {
-	r.Network, r.CNIName, r.Space = "ns/"+name, name, space
+	r.Network = "ns/" + name
+	r.CNIName = name
+	r.Space = space
 	return r
 }
 
@@ -179,7 +182,8 @@ func TestVMIWithoutVMGetsNoClaim(t *testing.T) {
 }
 
 func TestMigrationKeepsAddressOfDeletedClaim(t *testing.T) {
-	w, r := newScene(t), guest(sticky(sparse), lan)
+	w := newScene(t)
+	r := guest(sticky(sparse), lan)
 	w.startOperator()
 	source := w.add(w.a, w.vmPod("vm/1"), r)
 	clear(w.mem.claims)
@@ -225,7 +229,8 @@ func TestClaimFromExtensionsFollowsItsInterface(t *testing.T) {
 }
 
 func TestNewInterfaceLeavesTheClaimThatTheGuestUses(t *testing.T) {
-	w, r := newScene(t), sticky(sparse)
+	w := newScene(t)
+	r := sticky(sparse)
 	first := w.add(w.a, w.vmPod("vm/1"), guest(r, lan))
 	w.stop(first)
 	source := w.same(first, w.add(w.a, w.vmPod("vm/2"), guest(r, wan))) // inherits the claim of lan
@@ -235,7 +240,8 @@ func TestNewInterfaceLeavesTheClaimThatTheGuestUses(t *testing.T) {
 }
 
 func TestMigrationKeepsExcludedStickyAddress(t *testing.T) {
-	w, smaller := newScene(t), guest(sticky(request("10.0.0.2-10.0.0.2/24")), lan)
+	w := newScene(t)
+	smaller := guest(sticky(request("10.0.0.2-10.0.0.2/24")), lan)
 	source := w.add(w.a, w.vmPod("vm/1"), guest(sticky(one), lan))
 	target := w.same(source, w.add(w.b, w.vmPod("vm/1"), smaller))
 	w.stop(source)
@@ -245,7 +251,8 @@ func TestMigrationKeepsExcludedStickyAddress(t *testing.T) {
 
 func TestVMThatRunsDuringUpgrade(t *testing.T) {
 	for _, r := range []ipam.Request{guest(dual, lan), guest(sticky(dual), lan)} {
-		w, old := newScene(t), r
+		w := newScene(t)
+		old := r
 		old.VM = false
 		source := w.add(w.a, w.vmPod("vm/1"), old)
 		w.addWants(ErrInUse, w.b, w.vmPod("vm/1"), r)
