@@ -106,16 +106,16 @@ func TestForeignLeasesAreBounded(t *testing.T) {
 }
 
 func TestClaimKeepsOnlyAnAddressThatItsPodHasHad(t *testing.T) {
-	w := newScene(t)
+	sc := newScene(t)
 	r := sticky(lowest(sparse))
-	first := w.gets("10.1.0.1", w.a, w.replica("web-0"), r)
-	if err := w.decline(first); err != nil {
+	first := sc.gets("10.1.0.1", sc.a, sc.replica("web-0"), r)
+	if err := sc.decline(first); err != nil {
 		t.Fatal(err)
 	}
-	w.stop(first)
-	w.stop(w.gets("10.1.0.2", w.b, w.replica("web-0"), r))
-	later := w.gets("10.1.0.2", w.a, w.replica("web-0"), r)
-	if err := w.decline(later); err == nil || !strings.Contains(err.Error(), "IPAMClaim ns/web-0.net1 keeps 10.1.0.2") {
+	sc.stop(first)
+	sc.stop(sc.gets("10.1.0.2", sc.b, sc.replica("web-0"), r))
+	later := sc.gets("10.1.0.2", sc.a, sc.replica("web-0"), r)
+	if err := sc.decline(later); err == nil || !strings.Contains(err.Error(), "IPAMClaim ns/web-0.net1 keeps 10.1.0.2") {
 		t.Errorf("got %v, want the claim to keep its address", err)
 	}
 }

@@ -35,55 +35,55 @@ func TestHealerBacksOffAndStillHeals(t *testing.T) {
 		recover    func(scene)
 		within     time.Duration
 	}{
-		"refused, until the watch lists again": {http.StatusForbidden, 20, func(w scene) { w.reconnect(w.a) }, time.Second},
+		"refused, until the watch lists again": {http.StatusForbidden, 20, func(sc scene) { sc.reconnect(sc.a) }, time.Second},
 		"refused, without an event":            {http.StatusForbidden, 20, func(scene) {}, maxHealPause},
-		"no CRD":                               {http.StatusNotFound, 20, func(w scene) { w.reconnect(w.a) }, time.Second},
+		"no CRD":                               {http.StatusNotFound, 20, func(sc scene) { sc.reconnect(sc.a) }, time.Second},
 		"overloaded":                           {http.StatusTooManyRequests, 90, func(scene) {}, maxHealPause},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newScene(t)
-			w.addPods(100)
-			w.unprotected()
-			w.refusal = refusal(tt.code)
-			leases, _ := w.mem.List(t.Context(), "")
+			sc := newScene(t)
+			sc.addPods(100)
+			sc.unprotected()
+			sc.refusal = refusal(tt.code)
+			leases, _ := sc.mem.List(t.Context(), "")
 			for _, l := range leases {
-				delete(w.mem.leases, l.Name)
-				w.notify(l, nil)
-				w.run(3 * time.Second)
+				delete(sc.mem.leases, l.Name)
+				sc.notify(l, nil)
+				sc.run(3 * time.Second)
 			}
-			w.sent("five minutes", 2, tt.most)
-			w.refusal = nil
-			tt.recover(w)
-			w.leasesAfter(tt.within, 100)
+			sc.wantRequests("five minutes", 2, tt.most)
+			sc.refusal = nil
+			tt.recover(sc)
+			sc.wantLeasesAfter(tt.within, 100)
 		})
 	}
 }
 
 func TestStartAndReconnectUseTheListOfTheWatch(t *testing.T) {
-	w := newScene(t)
-	w.addPods(10)
-	w.a.stopAgent()
-	w.a.partitioned = true
-	w.startAgent(w.a)
-	w.run(time.Hour)
-	w.sent("before the watch has started", 0, 0)
+	sc := newScene(t)
+	sc.addPods(10)
+	sc.a.stopAgent()
+	sc.a.partitioned = true
+	sc.startAgent(sc.a)
+	sc.run(time.Hour)
+	sc.wantRequests("before the watch has started", 0, 0)
 	for range 2 {
-		w.reconnect(w.a)
-		w.run(time.Hour)
+		sc.reconnect(sc.a)
+		sc.run(time.Hour)
 	}
-	w.sent("a start and a reconnect", 0, 0)
-	if held := w.a.agent.Stats().Held; held != 10 {
+	sc.wantRequests("a start and a reconnect", 0, 0)
+	if held := sc.a.agent.Stats().Held; held != 10 {
 		t.Errorf("the node knows %d leases, want 10", held)
 	}
 }
 
 func TestReleasesBackOff(t *testing.T) {
-	w := newScene(t)
-	w.addPods(1)
-	w.refusal = refusal(http.StatusServiceUnavailable)
-	w.del(w.sandboxes[0])
-	w.leasesAfter(10*time.Minute, 1)
-	w.sent("ten minutes", 2, 32)
-	w.refusal = nil
-	w.leasesAfter(maxReleaseRetry, 0)
+	sc := newScene(t)
+	sc.addPods(1)
+	sc.refusal = refusal(http.StatusServiceUnavailable)
+	sc.del(sc.sandboxes[0])
+	sc.wantLeasesAfter(10*time.Minute, 1)
+	sc.wantRequests("ten minutes", 2, 32)
+	sc.refusal = nil
+	sc.wantLeasesAfter(maxReleaseRetry, 0)
 }

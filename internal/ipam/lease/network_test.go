@@ -25,37 +25,37 @@ func (sc scene) gets(want string, n *simNode, pod Reference, r ipam.Request) *sa
 }
 
 func TestRunningPodsFollowNetworkName(t *testing.T) {
-	w := newScene(t)
+	sc := newScene(t)
 	r := lowest(sparse)
-	old := w.gets("10.1.0.1", w.a, w.barePod(), r)
-	w.rename("red")
-	w.settle()
+	old := sc.gets("10.1.0.1", sc.a, sc.barePod(), r)
+	sc.rename("red")
+	sc.settle()
 	// Another NAD in the new space knows nothing of the old one.
 	neighbour := r
 	neighbour.Network = "other/net"
 	neighbour.Space = "red"
-	w.gets("10.1.0.2", w.b, w.barePod(), neighbour)
-	w.del(old)
-	w.leasesAfter(time.Second, 1)
+	sc.gets("10.1.0.2", sc.b, sc.barePod(), neighbour)
+	sc.del(old)
+	sc.wantLeasesAfter(time.Second, 1)
 }
 
 func TestNetworkNameChangesWhileAgentsAreDown(t *testing.T) {
-	w := newScene(t)
+	sc := newScene(t)
 	r := lowest(sparse)
-	old := w.gets("10.1.0.1", w.a, w.barePod(), r)
-	w.a.stopAgent()
-	w.b.stopAgent()
-	w.rename("red")
-	w.startAgent(w.b)
-	w.gets("10.1.0.2", w.b, w.barePod(), r)
-	w.addWants(ErrInUse, w.b, w.barePod(), asking(r, old.addrs[0]))
+	old := sc.gets("10.1.0.1", sc.a, sc.barePod(), r)
+	sc.a.stopAgent()
+	sc.b.stopAgent()
+	sc.rename("red")
+	sc.startAgent(sc.b)
+	sc.gets("10.1.0.2", sc.b, sc.barePod(), r)
+	sc.wantAddError(ErrInUse, sc.b, sc.barePod(), asking(r, old.addrs[0]))
 
 	// A separate segment may use the address, which is the purpose of network_name.
 	separate := r
 	separate.Network = "ns/separate"
 	separate.Space = "blue"
-	w.sandboxes = w.sandboxes[1:]
-	w.gets("10.1.0.1", w.b, w.barePod(), separate)
+	sc.sandboxes = sc.sandboxes[1:]
+	sc.gets("10.1.0.1", sc.b, sc.barePod(), separate)
 }
 
 // twin adds the NAD other/net, with the same range, and puts both on the given segments.
@@ -73,132 +73,132 @@ func (sc scene) twin(space, segment string) ipam.Request {
 }
 
 func TestTwoNADsOfOneSegmentGetNetworkName(t *testing.T) {
-	w := newScene(t)
+	sc := newScene(t)
 	r := lowest(sparse)
-	w.stop(w.gets("10.1.0.1", w.a, w.replica("web-0"), sticky(r)))
-	w.gets("10.1.0.2", w.a, w.barePod(), r)
-	twin := w.twin("red", "br1") // it never had a lease without the name
-	w.gets("10.1.0.3", w.b, w.barePod(), twin)
-	w.gets("10.1.0.4", w.a, w.barePod(), r)
+	sc.stop(sc.gets("10.1.0.1", sc.a, sc.replica("web-0"), sticky(r)))
+	sc.gets("10.1.0.2", sc.a, sc.barePod(), r)
+	twin := sc.twin("red", "br1") // it never had a lease without the name
+	sc.gets("10.1.0.3", sc.b, sc.barePod(), twin)
+	sc.gets("10.1.0.4", sc.a, sc.barePod(), r)
 	for range 10 { // the world fails the test on a duplicate
-		first := w.startAdd(w.a, w.barePod(), r)
-		second := w.startAdd(w.b, w.barePod(), twin)
-		if err := cmp.Or(w.wait(first).err, w.wait(second).err); err != nil {
+		first := sc.startAdd(sc.a, sc.barePod(), r)
+		second := sc.startAdd(sc.b, sc.barePod(), twin)
+		if err := cmp.Or(sc.wait(first).err, sc.wait(second).err); err != nil {
 			t.Fatal(err)
 		}
 	}
-	w.leasesAfter(time.Minute, 24)
+	sc.wantLeasesAfter(time.Minute, 24)
 
-	w.rename("red") // no operator leases the idle claim's address there
-	w.settle()
-	if got := w.add(w.nodes[2], w.barePod(), twin).addrs[0]; got.String() == "10.1.0.1" {
+	sc.rename("red") // no operator leases the idle claim's address there
+	sc.settle()
+	if got := sc.add(sc.nodes[2], sc.barePod(), twin).addrs[0]; got.String() == "10.1.0.1" {
 		t.Errorf("got %s of the other NAD's claim", got)
 	}
 }
 
 func TestSeparateSegmentsReuseASubnet(t *testing.T) {
 	for _, c := range []struct{ space, segment string }{{"", "br2"}, {"blue", "br1"}} {
-		w := newScene(t)
-		w.rename(c.space)
-		w.run(2 * memoryTime)
-		w.gets("10.1.0.1", w.a, w.barePod(), lowest(sparse))
-		w.sandboxes[0].addrs = nil // the world has one segment
-		w.gets("10.1.0.1", w.b, w.barePod(), w.twin("red", c.segment))
+		sc := newScene(t)
+		sc.rename(c.space)
+		sc.run(2 * memoryTime)
+		sc.gets("10.1.0.1", sc.a, sc.barePod(), lowest(sparse))
+		sc.sandboxes[0].addrs = nil // the world has one segment
+		sc.gets("10.1.0.1", sc.b, sc.barePod(), sc.twin("red", c.segment))
 	}
 }
 
 func TestEditDuringAllocationFailsIt(t *testing.T) {
-	w := newScene(t)
-	s := w.startAdd(w.a, w.barePod(), one)
-	w.run(latency / 4)
-	w.network.Space = "red"
-	w.showNetwork(w.a)
-	if w.wait(s).err == nil {
+	sc := newScene(t)
+	s := sc.startAdd(sc.a, sc.barePod(), one)
+	sc.run(latency / 4)
+	sc.network.Space = "red"
+	sc.showNetwork(sc.a)
+	if sc.wait(s).err == nil {
 		t.Error("the pod got an address in a space that other nodes may no longer check")
 	}
-	w.leasesAfter(time.Second, 0)
+	sc.wantLeasesAfter(time.Second, 0)
 }
 
 func TestRecreatedNADCountsAsEdited(t *testing.T) {
-	w := newScene(t)
+	sc := newScene(t)
 	for space, wait := range map[string]time.Duration{"": 0, "red": editDelay} {
-		a := newAllocator(Config{}, w)
-		a.SetNetwork(w.network)
-		a.DeleteNetwork(w.network.Name)
-		a.SetNetwork(Network{Name: w.network.Name, Type: ipam.Type, Space: space})
-		if got := max(0, a.lastEdit([]ipam.Request{one}).Add(editDelay).Sub(w.now())); got != wait {
+		a := newAllocator(Config{}, sc)
+		a.SetNetwork(sc.network)
+		a.DeleteNetwork(sc.network.Name)
+		a.SetNetwork(Network{Name: sc.network.Name, Type: ipam.Type, Space: space})
+		if got := max(0, a.lastEdit([]ipam.Request{one}).Add(editDelay).Sub(sc.now())); got != wait {
 			t.Errorf("recreated in space %q: pods wait %s, want %s", space, got, wait)
 		}
 	}
 }
 
 func TestSwitchFromHostLocal(t *testing.T) {
-	w := newScene(t)
+	sc := newScene(t)
 	r := lowest(sparse)
-	w.ranges = sparse
-	w.useHostLocal()
-	first := w.hostLocalPod(w.a, w.barePod())
-	twin := w.hostLocalPod(w.b, w.barePod()) // both have 10.1.0.1
-	w.leasesAfter(2*time.Hour, 0)
-	w.edit(func(n *Network) { n.Type = ipam.Type })
-	w.run(watchLag)
-	w.hostLocalPod(w.b, w.barePod()) // planned before the edit
-	w.gets("10.1.0.3", w.nodes[2], w.barePod(), r)
-	w.del(first)
-	w.run(time.Minute)
-	w.gets("10.1.0.4", w.a, w.barePod(), r)
-	w.del(twin)
-	w.run(time.Minute)
-	w.gets("10.1.0.1", w.a, w.barePod(), r)
-	if len(w.conflicts) > 0 {
-		t.Errorf("conflicts %v, want none", w.conflicts)
+	sc.ranges = sparse
+	sc.useHostLocal()
+	first := sc.hostLocalPod(sc.a, sc.barePod())
+	twin := sc.hostLocalPod(sc.b, sc.barePod()) // both have 10.1.0.1
+	sc.wantLeasesAfter(2*time.Hour, 0)
+	sc.edit(func(n *Network) { n.Type = ipam.Type })
+	sc.run(watchLag)
+	sc.hostLocalPod(sc.b, sc.barePod()) // planned before the edit
+	sc.gets("10.1.0.3", sc.nodes[2], sc.barePod(), r)
+	sc.del(first)
+	sc.run(time.Minute)
+	sc.gets("10.1.0.4", sc.a, sc.barePod(), r)
+	sc.del(twin)
+	sc.run(time.Minute)
+	sc.gets("10.1.0.1", sc.a, sc.barePod(), r)
+	if len(sc.conflicts) > 0 {
+		t.Errorf("conflicts %v, want none", sc.conflicts)
 	}
 }
 
 func TestStartingAgentAvoidsItsPodsAddresses(t *testing.T) {
-	w := newScene(t)
-	w.ranges = sparse
-	w.useHostLocal()
-	w.hostLocalPod(w.a, w.barePod())
-	w.a.stopAgent()
-	w.edit(func(n *Network) { n.Type = ipam.Type })
-	w.inject("list", loseRequest, 3)
-	w.startAgent(w.a)
-	w.gets("10.1.0.2", w.a, w.barePod(), lowest(sparse))
+	sc := newScene(t)
+	sc.ranges = sparse
+	sc.useHostLocal()
+	sc.hostLocalPod(sc.a, sc.barePod())
+	sc.a.stopAgent()
+	sc.edit(func(n *Network) { n.Type = ipam.Type })
+	sc.inject("list", loseRequest, 3)
+	sc.startAgent(sc.a)
+	sc.gets("10.1.0.2", sc.a, sc.barePod(), lowest(sparse))
 }
 
 func TestAddressesOfEveryPodGetNoLease(t *testing.T) {
-	w := newScene(t)
-	w.ranges = one
-	w.useHostLocal()
-	w.hostLocalPod(w.a, w.barePod())
-	w.edit(func(n *Network) {
+	sc := newScene(t)
+	sc.ranges = one
+	sc.useHostLocal()
+	sc.hostLocalPod(sc.a, sc.barePod())
+	sc.edit(func(n *Network) {
 		n.Type = ipam.Type
 		n.Static = []ipam.Address{{Address: netip.PrefixFrom(onlyAddr, 16)}}
 	})
-	w.leasesAfter(time.Minute, 0)
+	sc.wantLeasesAfter(time.Minute, 0)
 }
 
 func TestNodeNeverPicksAddressThatItHolds(t *testing.T) {
-	w := newScene(t)
+	sc := newScene(t)
 	r := lowest(sparse)
-	first := w.gets("10.1.0.1", w.a, w.barePod(), r)
-	w.add(w.a, w.barePod(), request("fd00::1-fd00::9/64"))
-	w.run(time.Minute)
-	clear(w.mem.leases)
-	w.gets("10.1.0.2", w.a, w.barePod(), r)
-	w.addWants(ErrInUse, w.a, w.barePod(), asking(r, first.addrs[0]))
-	w.leasesAfter(2*time.Second, 3) // although no watch has shown the loss
+	first := sc.gets("10.1.0.1", sc.a, sc.barePod(), r)
+	sc.add(sc.a, sc.barePod(), request("fd00::1-fd00::9/64"))
+	sc.run(time.Minute)
+	clear(sc.mem.leases)
+	sc.gets("10.1.0.2", sc.a, sc.barePod(), r)
+	sc.wantAddError(ErrInUse, sc.a, sc.barePod(), asking(r, first.addrs[0]))
+	sc.wantLeasesAfter(2*time.Second, 3) // although no watch has shown the loss
 }
 
 func TestFirstAddressesOfNetworkShareOneList(t *testing.T) {
-	w := newScene(t)
+	sc := newScene(t)
 	r := sparse
 	r.Network = "ns/new"
-	w.add(w.a, w.barePod(), r, r, r)
-	w.sent("the first three addresses", 4, 4)
-	w.add(w.a, w.barePod(), r)
-	w.sent("the next", 1, 1)
+	sc.add(sc.a, sc.barePod(), r, r, r)
+	sc.wantRequests("the first three addresses", 4, 4)
+	sc.add(sc.a, sc.barePod(), r)
+	sc.wantRequests("the next", 1, 1)
 }
 
 func TestParseNetwork(t *testing.T) {

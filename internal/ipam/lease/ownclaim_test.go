@@ -13,8 +13,10 @@ import (
 
 // workloads start the next pod of a StatefulSet or a VM.
 var workloads = map[string]func(scene, ipam.Request) (Reference, ipam.Request){
-	"StatefulSet": func(w scene, r ipam.Request) (Reference, ipam.Request) { return w.replica("web-0"), r },
-	"VM":          func(w scene, r ipam.Request) (Reference, ipam.Request) { return w.vmPod("vm/" + w.id()), guest(r, lan) },
+	"StatefulSet": func(sc scene, r ipam.Request) (Reference, ipam.Request) { return sc.replica("web-0"), r },
+	"VM": func(sc scene, r ipam.Request) (Reference, ipam.Request) {
+		return sc.vmPod("vm/" + sc.id()), guest(r, lan)
+	},
 }
 
 func TestOwnClaimDoesNotBlockItsWorkload(t *testing.T) {
@@ -33,16 +35,16 @@ func TestOwnClaimDoesNotBlockItsWorkload(t *testing.T) {
 	} {
 		for kind, start := range workloads {
 			t.Run(name+"/"+kind, func(t *testing.T) {
-				w := newScene(t)
-				pod, r := start(w, sticky(asking(one, onlyAddr)))
-				w.stop(w.add(w.a, pod, r))
-				clear(w.delivered)
-				w.addWants(ErrFull, w.b, w.replica("web-1"), one)
-				pod, r = start(w, next)
-				if got := w.add(w.b, pod, r).addrs; !slices.Contains(got, onlyAddr) || len(w.replaced) > 0 || len(w.mem.claims) != 1 {
-					t.Errorf("got %s, the events %q and %d claims; want %s, none and one", got, w.replaced, len(w.mem.claims), onlyAddr)
+				sc := newScene(t)
+				pod, r := start(sc, sticky(asking(one, onlyAddr)))
+				sc.stop(sc.add(sc.a, pod, r))
+				clear(sc.delivered)
+				sc.wantAddError(ErrFull, sc.b, sc.replica("web-1"), one)
+				pod, r = start(sc, next)
+				if got := sc.add(sc.b, pod, r).addrs; !slices.Contains(got, onlyAddr) || len(sc.replaced) > 0 || len(sc.mem.claims) != 1 {
+					t.Errorf("got %s, the events %q and %d claims; want %s, none and one", got, sc.replaced, len(sc.mem.claims), onlyAddr)
 				}
-				if l := w.lease(onlyAddr); l.NetworkOf(l.Spec.Holders[0]) != r.Network {
+				if l := sc.lease(onlyAddr); l.NetworkOf(l.Spec.Holders[0]) != r.Network {
 					t.Errorf("the lease is %+v, want a holder on %s", l.Spec, r.Network)
 				}
 			})
@@ -52,41 +54,41 @@ func TestOwnClaimDoesNotBlockItsWorkload(t *testing.T) {
 
 // Under 0.4.0, the blocked pod has created an empty claim for the new name.
 func TestRenamedNetworkPrefersTheClaimWithAnAddress(t *testing.T) {
-	w := newScene(t)
-	w.stop(w.add(w.a, w.replica("web-0"), sticky(one)))
+	sc := newScene(t)
+	sc.stop(sc.add(sc.a, sc.replica("web-0"), sticky(one)))
 	name := "web-0.net1." + digest("ns/new/new")
-	w.newClaim(name)
-	empty := w.mem.claims["ns/"+name]
+	sc.newClaim(name)
+	empty := sc.mem.claims["ns/"+name]
 	empty.Spec = ClaimSpec{Network: "new", Interface: "net1"}
-	w.mem.claims["ns/"+name] = empty
-	w.gets("10.0.0.1", w.b, w.replica("web-0"), sticky(onNetwork(one, "new", "")))
+	sc.mem.claims["ns/"+name] = empty
+	sc.gets("10.0.0.1", sc.b, sc.replica("web-0"), sticky(onNetwork(one, "new", "")))
 }
 
 func TestReferencedClaimFollowsARenamedNetwork(t *testing.T) {
-	w := newScene(t)
-	w.newClaim("fixed")
-	first := w.add(w.a, w.barePod(), withClaim(sparse, "fixed"))
-	w.stop(first)
-	w.addWants(ErrClaim, w.b, w.barePod(), withClaim(onNetwork(sparse, "other", "red"), "fixed"))
-	w.same(first, w.add(w.b, w.barePod(), withClaim(onNetwork(sparse, "new", ""), "fixed")))
+	sc := newScene(t)
+	sc.newClaim("fixed")
+	first := sc.add(sc.a, sc.barePod(), withClaim(sparse, "fixed"))
+	sc.stop(first)
+	sc.wantAddError(ErrClaim, sc.b, sc.barePod(), withClaim(onNetwork(sparse, "other", "red"), "fixed"))
+	sc.wantSameAddresses(first, sc.add(sc.b, sc.barePod(), withClaim(onNetwork(sparse, "new", ""), "fixed")))
 }
 
 func TestNetworkInAnotherSpaceGetsItsOwnClaim(t *testing.T) {
-	w := newScene(t)
-	w.stop(w.add(w.a, w.replica("web-0"), sticky(one)))
-	w.add(w.a, w.replica("web-0"), sticky(onNetwork(one, "other", "red")))
-	if len(w.mem.claims) != 2 {
-		t.Errorf("got the claims %v, want two", w.mem.claims)
+	sc := newScene(t)
+	sc.stop(sc.add(sc.a, sc.replica("web-0"), sticky(one)))
+	sc.add(sc.a, sc.replica("web-0"), sticky(onNetwork(one, "other", "red")))
+	if len(sc.mem.claims) != 2 {
+		t.Errorf("got the claims %v, want two", sc.mem.claims)
 	}
 }
 
 func TestLostLeaseOnRenamedNetworkIsRecreatedWithItsClaim(t *testing.T) {
-	w := newScene(t)
-	w.stop(w.add(w.a, w.replica("web-0"), sticky(one)))
-	w.add(w.a, w.replica("web-0"), sticky(onNetwork(one, "new", "")))
-	w.deleteLeases()
-	w.leasesAfter(time.Second, 1)
-	if w.lease(onlyAddr).Spec.Claim == nil {
+	sc := newScene(t)
+	sc.stop(sc.add(sc.a, sc.replica("web-0"), sticky(one)))
+	sc.add(sc.a, sc.replica("web-0"), sticky(onNetwork(one, "new", "")))
+	sc.deleteLeases()
+	sc.wantLeasesAfter(time.Second, 1)
+	if sc.lease(onlyAddr).Spec.Claim == nil {
 		t.Error("the lease has no claim, want web-0.net1")
 	}
 }

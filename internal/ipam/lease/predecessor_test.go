@@ -21,41 +21,41 @@ func TestPodGetsItsAddressesBackAfterARebootWithoutRecords(t *testing.T) {
 		"picked": sparse, "dual-stack": dual, "sticky": sticky(sparse), "requested": asking(pair, onlyAddr), "full range": one,
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newScene(t)
-			pod := w.replica("web-0")
-			first := w.add(w.a, pod, r)
+			sc := newScene(t)
+			pod := sc.replica("web-0")
+			first := sc.add(sc.a, pod, r)
 
 			for range 3 {
-				w.rebootWithoutRecords()
-				w.same(first, w.add(w.a, pod, r)) // before the agent has listed its leases
-				w.leasesAfter(time.Minute, len(r.Ranges))
+				sc.rebootWithoutRecords()
+				sc.wantSameAddresses(first, sc.add(sc.a, pod, r)) // before the agent has listed its leases
+				sc.wantLeasesAfter(time.Minute, len(r.Ranges))
 			}
 		})
 	}
 }
 
 func TestStickyAddressReturnsUnderAnotherInterfaceName(t *testing.T) {
-	w := newScene(t)
-	pod := w.replica("web-0")
+	sc := newScene(t)
+	pod := sc.replica("web-0")
 	plugged := sticky(sparse)
 	plugged.Interface = "net7"
-	first := w.add(w.a, pod, plugged)
+	first := sc.add(sc.a, pod, plugged)
 
-	w.rebootWithoutRecords()
+	sc.rebootWithoutRecords()
 
-	w.same(first, w.add(w.a, pod, sticky(sparse)))
+	sc.wantSameAddresses(first, sc.add(sc.a, pod, sticky(sparse)))
 }
 
 func TestAddressThatAPodDoesNotTakeBackIsReleased(t *testing.T) {
-	w := newScene(t)
-	pod := w.barePod()
-	w.add(w.a, pod, one)
+	sc := newScene(t)
+	pod := sc.barePod()
+	sc.add(sc.a, pod, one)
 
-	w.rebootWithoutRecords()
-	w.leasesAfter(time.Hour, 1)
+	sc.rebootWithoutRecords()
+	sc.wantLeasesAfter(time.Hour, 1)
 
-	w.add(w.a, pod, sparse) // the range was edited
-	w.leasesAfter(time.Minute, 1)
+	sc.add(sc.a, pod, sparse) // the range was edited
+	sc.wantLeasesAfter(time.Minute, 1)
 }
 
 func TestLeaseStaysWithoutProofOfAReboot(t *testing.T) {
@@ -63,31 +63,31 @@ func TestLeaseStaysWithoutProofOfAReboot(t *testing.T) {
 		firstBoot string
 		between   func(scene)
 	}{
-		"the directory is lost":              {"first", func(w scene) { w.wipe(w.a) }},
-		"only the journal's ID changes":      {"first", func(w scene) { w.a.journal = w.id() }},
-		"0.10.0 ran earlier in this boot":    {"", func(w scene) { w.wipe(w.a); w.a.boot = "first" }},
-		"the node was rolled back to 0.10.0": {"first", func(w scene) { w.wipe(w.a); w.a.boot = "" }},
+		"the directory is lost":              {"first", func(sc scene) { sc.wipe(sc.a) }},
+		"only the journal's ID changes":      {"first", func(sc scene) { sc.a.journal = sc.id() }},
+		"0.10.0 ran earlier in this boot":    {"", func(sc scene) { sc.wipe(sc.a); sc.a.boot = "first" }},
+		"the node was rolled back to 0.10.0": {"first", func(sc scene) { sc.wipe(sc.a); sc.a.boot = "" }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newScene(t)
-			pod := w.barePod()
-			w.a.boot = c.firstBoot
-			w.add(w.a, pod, one)
+			sc := newScene(t)
+			pod := sc.barePod()
+			sc.a.boot = c.firstBoot
+			sc.add(sc.a, pod, one)
 
-			c.between(w)
+			c.between(sc)
 
-			w.addWants(ErrFull, w.a, pod, one)
-			w.add(w.a, pod, sparse)
-			w.leasesAfter(time.Hour, 2)
+			sc.wantAddError(ErrFull, sc.a, pod, one)
+			sc.add(sc.a, pod, sparse)
+			sc.wantLeasesAfter(time.Hour, 2)
 		})
 	}
 }
 
 func TestNamesakeInheritsNoAddress(t *testing.T) {
-	w := newScene(t)
-	w.add(w.a, w.replica("web-0"), one)
+	sc := newScene(t)
+	sc.add(sc.a, sc.replica("web-0"), one)
 
-	w.rebootWithoutRecords()
+	sc.rebootWithoutRecords()
 
-	w.addWants(ErrFull, w.a, w.replica("web-0"), one)
+	sc.wantAddError(ErrFull, sc.a, sc.replica("web-0"), one)
 }

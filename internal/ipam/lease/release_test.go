@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// reason checks that the explanation of onlyAddr's lease contains want, or is empty for "".
-func (sc scene) reason(want string) {
+// wantReason checks that the explanation of onlyAddr's lease contains want, or is empty for "".
+func (sc scene) wantReason(want string) {
 	sc.t.Helper()
 	got, err := Reason(sc.t.Context(), sc, sc.lease(onlyAddr))
 	if err != nil || !strings.Contains(got, want) || want == "" && got != "" {
@@ -20,126 +20,126 @@ func (sc scene) reason(want string) {
 }
 
 func TestCreateTimesOut(t *testing.T) {
-	w := newScene(t)
-	w.inject("create", loseAnswer, 1)
-	w.add(w.a, w.barePod(), one)
-	w.inject("create", loseAnswer, 1) // this time the lease has another token
-	w.addWants(ErrFull, w.a, w.barePod(), one)
+	sc := newScene(t)
+	sc.inject("create", loseAnswer, 1)
+	sc.add(sc.a, sc.barePod(), one)
+	sc.inject("create", loseAnswer, 1) // this time the lease has another token
+	sc.wantAddError(ErrFull, sc.a, sc.barePod(), one)
 }
 
 func TestCreateLandsAfterDel(t *testing.T) {
-	w := newScene(t)
-	w.inject("create", loseRequest, writeAttempts)
-	s := w.wait(w.startAdd(w.a, w.barePod(), one))
-	w.leasesAfter(time.Minute, 0)
-	w.mem.put(Object("", "", onlyAddr, w.a.agent.holder(w.a.journal, s.Owner, &s.requests[0], 0)), true)
-	w.notify(nil, w.lease(onlyAddr))
-	w.leasesAfter(time.Second, 0)
+	sc := newScene(t)
+	sc.inject("create", loseRequest, writeAttempts)
+	s := sc.wait(sc.startAdd(sc.a, sc.barePod(), one))
+	sc.wantLeasesAfter(time.Minute, 0)
+	sc.mem.put(Object("", "", onlyAddr, sc.a.agent.holder(sc.a.journal, s.Owner, &s.requests[0], 0)), true)
+	sc.notify(nil, sc.lease(onlyAddr))
+	sc.wantLeasesAfter(time.Second, 0)
 }
 
 func TestLateDeleteMeetsReuse(t *testing.T) {
-	w := newScene(t)
-	first := w.add(w.a, w.barePod(), one)
-	w.inject("delete", loseAnswer, 1)
-	w.del(first)
-	w.leasesAfter(time.Second, 0)
-	w.add(w.b, w.barePod(), one)
-	w.leasesAfter(time.Minute, 1)
-	if got := w.injected[injection{"delete", noFault}]; got != 1 {
+	sc := newScene(t)
+	first := sc.add(sc.a, sc.barePod(), one)
+	sc.inject("delete", loseAnswer, 1)
+	sc.del(first)
+	sc.wantLeasesAfter(time.Second, 0)
+	sc.add(sc.b, sc.barePod(), one)
+	sc.wantLeasesAfter(time.Minute, 1)
+	if got := sc.injected[injection{"delete", noFault}]; got != 1 {
 		t.Errorf("the delete was repeated %d times, want 1", got)
 	}
 }
 
 func TestDelNeverComes(t *testing.T) {
-	w := newScene(t)
-	w.startOperator()
-	s := w.add(w.a, w.barePod(), one)
-	w.reason("")
-	w.pods[s.Pod.Name] = Pod{UID: s.Pod.UID, Finished: true}
-	w.reason("has finished")
-	w.deletePod(s.Pod)
-	w.leasesAfter(2*time.Hour, 1)
-	w.reason("was deleted; node node0 has not confirmed")
-	w.powerOff(w.a)
-	w.powerOn(w.a)
-	w.leasesAfter(time.Second, 0)
+	sc := newScene(t)
+	sc.startOperator()
+	s := sc.add(sc.a, sc.barePod(), one)
+	sc.wantReason("")
+	sc.pods[s.Pod.Name] = Pod{UID: s.Pod.UID, Finished: true}
+	sc.wantReason("has finished")
+	sc.deletePod(s.Pod)
+	sc.wantLeasesAfter(2*time.Hour, 1)
+	sc.wantReason("was deleted; node node0 has not confirmed")
+	sc.powerOff(sc.a)
+	sc.powerOn(sc.a)
+	sc.wantLeasesAfter(time.Second, 0)
 }
 
 func TestDelDuringOutage(t *testing.T) {
-	w := newScene(t)
-	first := w.add(w.a, w.barePod(), sparse)
-	second := w.add(w.b, w.barePod(), sparse)
-	w.a.stopAgent()
-	w.b.partitioned = true
-	w.del(first)
-	w.del(second)
-	w.leasesAfter(10*time.Minute, 2)
-	w.startAgent(w.a)
-	w.leasesAfter(time.Second, 1)
-	w.reconnect(w.b)
-	w.leasesAfter(requestTimeout+releaseRetry, 0)
+	sc := newScene(t)
+	first := sc.add(sc.a, sc.barePod(), sparse)
+	second := sc.add(sc.b, sc.barePod(), sparse)
+	sc.a.stopAgent()
+	sc.b.partitioned = true
+	sc.del(first)
+	sc.del(second)
+	sc.wantLeasesAfter(10*time.Minute, 2)
+	sc.startAgent(sc.a)
+	sc.wantLeasesAfter(time.Second, 1)
+	sc.reconnect(sc.b)
+	sc.wantLeasesAfter(requestTimeout+releaseRetry, 0)
 }
 
 func TestScaleDown(t *testing.T) {
-	w := newScene(t)
+	sc := newScene(t)
 	for i := range 500 {
-		w.add(w.nodes[i%10], w.barePod(), sparse)
+		sc.add(sc.nodes[i%10], sc.barePod(), sparse)
 	}
-	w.reconnect(w.a)
-	w.run(time.Minute)
-	if held := w.a.agent.Stats().Held; held != 50 {
+	sc.reconnect(sc.a)
+	sc.run(time.Minute)
+	if held := sc.a.agent.Stats().Held; held != 50 {
 		t.Errorf("after a list, a node remembers %d leases, want its own 50", held)
 	}
-	w.inject("delete", loseRequest, 1000)
-	for len(w.sandboxes) > 1 {
-		w.del(w.sandboxes[0])
+	sc.inject("delete", loseRequest, 1000)
+	for len(sc.sandboxes) > 1 {
+		sc.del(sc.sandboxes[0])
 	}
-	w.leasesAfter(2*time.Minute, 1)
+	sc.wantLeasesAfter(2*time.Minute, 1)
 }
 
 func TestPartitionedNode(t *testing.T) {
-	w := newScene(t)
-	w.startOperator()
-	w.add(w.a, w.replica("web-0"), sticky(one))
-	w.a.partitioned = true
-	w.a.Ready = false
-	successor := w.replica("web-0")
-	w.run(2 * nodeGrace)
-	w.addWants(ErrInUse, w.b, successor, sticky(one))
-	w.reason("node node0 is not ready")
-	w.powerOff(w.a)
-	w.a.OutOfService = true
-	w.reason("node node0 is out of service")
-	w.run(time.Minute)
-	w.add(w.b, successor, sticky(one))
+	sc := newScene(t)
+	sc.startOperator()
+	sc.add(sc.a, sc.replica("web-0"), sticky(one))
+	sc.a.partitioned = true
+	sc.a.Ready = false
+	successor := sc.replica("web-0")
+	sc.run(2 * nodeGrace)
+	sc.wantAddError(ErrInUse, sc.b, successor, sticky(one))
+	sc.wantReason("node node0 is not ready")
+	sc.powerOff(sc.a)
+	sc.a.OutOfService = true
+	sc.wantReason("node node0 is out of service")
+	sc.run(time.Minute)
+	sc.add(sc.b, successor, sticky(one))
 }
 
 func TestAbsentNode(t *testing.T) {
-	w := newScene(t)
-	w.startOperator()
-	w.deletePod(w.add(w.a, w.barePod(), one).Pod)
-	remaining := w.add(w.a, w.barePod(), sparse)
-	w.powerOff(w.a)
+	sc := newScene(t)
+	sc.startOperator()
+	sc.deletePod(sc.add(sc.a, sc.barePod(), one).Pod)
+	remaining := sc.add(sc.a, sc.barePod(), sparse)
+	sc.powerOff(sc.a)
 	for _, absent := range []bool{true, false, true} { // a return restarts the wait
-		w.a.absent = absent
-		w.leasesAfter(nodeGrace-time.Second, 2)
+		sc.a.absent = absent
+		sc.wantLeasesAfter(nodeGrace-time.Second, 2)
 	}
-	w.reason("absent for 10 minutes")
-	w.leasesAfter(2*time.Minute, 1)
-	w.deletePod(remaining.Pod)
-	w.leasesAfter(time.Minute, 0)
+	sc.wantReason("absent for 10 minutes")
+	sc.wantLeasesAfter(2*time.Minute, 1)
+	sc.deletePod(remaining.Pod)
+	sc.wantLeasesAfter(time.Minute, 0)
 }
 
 func TestDelayForDeletedNodeIsConfigurable(t *testing.T) {
-	w := newScene(t)
-	w.deletePod(w.add(w.a, w.barePod(), one).Pod)
-	w.powerOff(w.a)
-	w.a.absent = true
-	c := NewCollector(simStore{w: w.world}, time.Minute, func(*Lease, Cause) {})
-	c.sched = w
+	sc := newScene(t)
+	sc.deletePod(sc.add(sc.a, sc.barePod(), one).Pod)
+	sc.powerOff(sc.a)
+	sc.a.absent = true
+	c := NewCollector(simStore{w: sc.world}, time.Minute, func(*Lease, Cause) {})
+	c.sched = sc
 	for _, want := range []int{1, 1, 0} {
-		w.spawn(func() { c.Sweep(t.Context(), []*Lease{w.lease(onlyAddr)}, w) })
-		w.leasesAfter(40*time.Second, want)
+		sc.spawn(func() { c.Sweep(t.Context(), []*Lease{sc.lease(onlyAddr)}, sc) })
+		sc.wantLeasesAfter(40*time.Second, want)
 	}
 }
 
@@ -159,73 +159,73 @@ func TestReleaseNodeKeepsLaterHolders(t *testing.T) {
 
 func TestHolderWithoutRecord(t *testing.T) {
 	for name, start := range map[string]func(scene) *sandbox{
-		"imported":    func(w scene) *sandbox { return w.importPod(w.a, onlyAddr) },
-		"wiped":       func(w scene) *sandbox { defer w.wipe(w.a); return w.add(w.a, w.barePod(), one) },
-		"quarantined": func(w scene) *sandbox { s := w.add(w.a, w.barePod(), one); s.quarantine(); return s },
+		"imported":    func(sc scene) *sandbox { return sc.importPod(sc.a, onlyAddr) },
+		"wiped":       func(sc scene) *sandbox { defer sc.wipe(sc.a); return sc.add(sc.a, sc.barePod(), one) },
+		"quarantined": func(sc scene) *sandbox { s := sc.add(sc.a, sc.barePod(), one); s.quarantine(); return s },
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newScene(t)
-			s := start(w)
-			w.pods[s.Pod.Name] = Pod{UID: "mirror", StaticUID: s.Pod.UID}
-			w.leasesAfter(10*time.Minute, 1)
-			w.del(s)
-			w.replica(s.Pod.Name) // another pod with that name
-			w.leasesAfter(podGrace-time.Second, 1)
-			if got := w.a.agent.Stats().Waiting; got != 1 {
+			sc := newScene(t)
+			s := start(sc)
+			sc.pods[s.Pod.Name] = Pod{UID: "mirror", StaticUID: s.Pod.UID}
+			sc.wantLeasesAfter(10*time.Minute, 1)
+			sc.del(s)
+			sc.replica(s.Pod.Name) // another pod with that name
+			sc.wantLeasesAfter(podGrace-time.Second, 1)
+			if got := sc.a.agent.Stats().Waiting; got != 1 {
 				t.Errorf("%d addresses are waiting, want 1", got)
 			}
-			w.leasesAfter(3*pollInterval, 0)
+			sc.wantLeasesAfter(3*pollInterval, 0)
 		})
 	}
 }
 
 func TestImportedContainerWithRecord(t *testing.T) {
-	w := newScene(t)
-	w.a.agent.cfg.Running = w.exists
-	s := w.importPod(w.a, onlyAddr)
-	w.a.records[s.Container] = s
-	w.run(10 * time.Minute)
-	w.sent("a running pod", 0, 0)
-	w.deletePod(s.Pod)
-	w.leasesAfter(10*time.Minute, 1)
-	w.reason("imported from whereabouts")
-	w.del(s)
-	w.leasesAfter(2*pollInterval, 0)
+	sc := newScene(t)
+	sc.a.agent.cfg.Running = sc.exists
+	s := sc.importPod(sc.a, onlyAddr)
+	sc.a.records[s.Container] = s
+	sc.run(10 * time.Minute)
+	sc.wantRequests("a running pod", 0, 0)
+	sc.deletePod(s.Pod)
+	sc.wantLeasesAfter(10*time.Minute, 1)
+	sc.wantReason("imported from whereabouts")
+	sc.del(s)
+	sc.wantLeasesAfter(2*pollInterval, 0)
 }
 
 func TestNewSandboxReusesImportedAddress(t *testing.T) {
-	w := newScene(t)
-	old := w.importPod(w.a, onlyAddr)
-	w.run(time.Minute)
-	w.del(old)
-	if w.wait(w.startAdd(w.a, w.barePod(), one)).err == nil {
+	sc := newScene(t)
+	old := sc.importPod(sc.a, onlyAddr)
+	sc.run(time.Minute)
+	sc.del(old)
+	if sc.wait(sc.startAdd(sc.a, sc.barePod(), one)).err == nil {
 		t.Error("another pod got the imported address")
 	}
-	s := w.add(w.a, old.Pod, one)
-	if held := w.a.agent.Stats().Held; held != 1 {
+	s := sc.add(sc.a, old.Pod, one)
+	if held := sc.a.agent.Stats().Held; held != 1 {
 		t.Errorf("%d addresses are held, want 1", held)
 	}
-	w.del(s)
-	w.leasesAfter(time.Second, 0)
+	sc.del(s)
+	sc.wantLeasesAfter(time.Second, 0)
 }
 
 func TestWipeBeforeAllocation(t *testing.T) {
-	w := newScene(t)
-	s := w.startAdd(w.a, w.barePod(), one)
-	w.wipe(w.a)
-	if w.wait(s).err == nil {
+	sc := newScene(t)
+	s := sc.startAdd(sc.a, sc.barePod(), one)
+	sc.wipe(sc.a)
+	if sc.wait(s).err == nil {
 		t.Error("leased an address without a record")
 	}
 }
 
 func TestUnreadableRecord(t *testing.T) {
-	w := newScene(t)
-	s := w.add(w.a, w.barePod(), one)
-	w.del(s)
-	w.deletePod(s.Pod)
+	sc := newScene(t)
+	s := sc.add(sc.a, sc.barePod(), one)
+	sc.del(s)
+	sc.deletePod(s.Pod)
 	s.unreadable = true
-	w.a.records[s.Record] = s
-	w.leasesAfter(10*time.Minute, 1)
+	sc.a.records[s.Record] = s
+	sc.wantLeasesAfter(10*time.Minute, 1)
 	s.unreadable = false
-	w.leasesAfter(2*pollInterval, 0)
+	sc.wantLeasesAfter(2*pollInterval, 0)
 }

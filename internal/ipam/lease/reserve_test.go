@@ -11,30 +11,30 @@ import (
 func TestRestoredClaimKeepsItsAddress(t *testing.T) {
 	for name, withLeases := range map[string]bool{"with leases": true, "without leases": false} {
 		t.Run(name, func(t *testing.T) {
-			w := newScene(t)
-			w.ranges = one
-			w.startOperator()
-			w.del(w.add(w.a, w.replica("web-0"), sticky(one)))
-			w.run(time.Minute)
-			w.restoreClaims(withLeases)
-			w.leasesAfter(time.Minute, 1)
-			w.addWants(ErrFull, w.b, w.barePod(), one)
-			w.add(w.b, w.replica("web-0"), sticky(one))
+			sc := newScene(t)
+			sc.ranges = one
+			sc.startOperator()
+			sc.del(sc.add(sc.a, sc.replica("web-0"), sticky(one)))
+			sc.run(time.Minute)
+			sc.restoreClaims(withLeases)
+			sc.wantLeasesAfter(time.Minute, 1)
+			sc.wantAddError(ErrFull, sc.b, sc.barePod(), one)
+			sc.add(sc.b, sc.replica("web-0"), sticky(one))
 		})
 	}
 }
 
 func TestIdleClaimFollowsNetworkName(t *testing.T) {
-	w := newScene(t)
-	w.ranges = one
-	w.newClaim("vm")
-	w.del(w.add(w.a, w.launcher("first"), withClaim(one, "vm")))
-	w.rename("red")
-	w.settle()
-	w.addWants(ErrFull, w.b, w.barePod(), one)
-	w.startOperator()
-	w.leasesAfter(time.Minute, 2)
-	w.add(w.b, w.launcher("second"), withClaim(one, "vm"))
+	sc := newScene(t)
+	sc.ranges = one
+	sc.newClaim("vm")
+	sc.del(sc.add(sc.a, sc.launcher("first"), withClaim(one, "vm")))
+	sc.rename("red")
+	sc.settle()
+	sc.wantAddError(ErrFull, sc.b, sc.barePod(), one)
+	sc.startOperator()
+	sc.wantLeasesAfter(time.Minute, 2)
+	sc.add(sc.b, sc.launcher("second"), withClaim(one, "vm"))
 }
 
 func TestNetworkOfClaim(t *testing.T) {

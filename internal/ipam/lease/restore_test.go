@@ -18,80 +18,80 @@ func (sc scene) leaseTo(holders ...Holder) {
 }
 
 func TestLostLease(t *testing.T) {
-	w := newScene(t)
-	w.newClaim("vm")
-	w.add(w.a, w.launcher("vmi"), withClaim(one, "vm"))
-	w.deleteLeases()
-	w.leasesAfter(time.Second, 1)
-	if w.lease(onlyAddr).Spec.Claim == nil || len(w.conflicts) > 0 {
-		t.Errorf("recreated %+v with conflicts %v; want the claim and no conflict", w.lease(onlyAddr).Spec, w.conflicts)
+	sc := newScene(t)
+	sc.newClaim("vm")
+	sc.add(sc.a, sc.launcher("vmi"), withClaim(one, "vm"))
+	sc.deleteLeases()
+	sc.wantLeasesAfter(time.Second, 1)
+	if sc.lease(onlyAddr).Spec.Claim == nil || len(sc.conflicts) > 0 {
+		t.Errorf("recreated %+v with conflicts %v; want the claim and no conflict", sc.lease(onlyAddr).Spec, sc.conflicts)
 	}
 
-	clear(w.mem.leases) // without an event, as by a restore of etcd
-	w.reconnect(w.a)
-	w.leasesAfter(2*time.Second, 1)
+	clear(sc.mem.leases) // without an event, as by a restore of etcd
+	sc.reconnect(sc.a)
+	sc.wantLeasesAfter(2*time.Second, 1)
 }
 
 func TestLeaseLostBeforeItsAnswerArrives(t *testing.T) {
-	w := newScene(t)
-	w.inject("create", delayAnswer, 1)
-	s := w.startAdd(w.a, w.barePod(), one)
-	w.leasesAfter(latency, 1)
-	w.deleteLeases()
-	w.wait(s)
-	if errors.Is(w.violation, errUnsafe) {
-		w.violation = nil // the pod starts without its lease
+	sc := newScene(t)
+	sc.inject("create", delayAnswer, 1)
+	s := sc.startAdd(sc.a, sc.barePod(), one)
+	sc.wantLeasesAfter(latency, 1)
+	sc.deleteLeases()
+	sc.wait(s)
+	if errors.Is(sc.violation, errUnsafe) {
+		sc.violation = nil // the pod starts without its lease
 	}
-	w.leasesAfter(time.Second, 1)
+	sc.wantLeasesAfter(time.Second, 1)
 }
 
 func TestConflictIsRetriedAndReportedHourly(t *testing.T) {
-	w := newScene(t)
-	w.add(w.a, w.barePod(), one)
-	w.leaseTo(Holder{Node: "other", Token: "t"})
-	w.run(time.Minute)
-	if len(w.conflicts) != 1 || !errors.Is(w.conflicts[0], ErrInUse) || w.a.agent.Stats().Conflicts != 1 {
-		t.Errorf("conflicts %v, want one ErrInUse", w.conflicts)
+	sc := newScene(t)
+	sc.add(sc.a, sc.barePod(), one)
+	sc.leaseTo(Holder{Node: "other", Token: "t"})
+	sc.run(time.Minute)
+	if len(sc.conflicts) != 1 || !errors.Is(sc.conflicts[0], ErrInUse) || sc.a.agent.Stats().Conflicts != 1 {
+		t.Errorf("conflicts %v, want one ErrInUse", sc.conflicts)
 	}
-	w.requests = 0
-	w.run(time.Hour + 2*time.Minute)
-	w.sent("an hour of conflict", 60, 260)
-	if len(w.conflicts) != 2 {
-		t.Errorf("%d reports after an hour, want 2", len(w.conflicts))
+	sc.requests = 0
+	sc.run(time.Hour + 2*time.Minute)
+	sc.wantRequests("an hour of conflict", 60, 260)
+	if len(sc.conflicts) != 2 {
+		t.Errorf("%d reports after an hour, want 2", len(sc.conflicts))
 	}
-	clear(w.mem.leases) // the other node releases it, which this node's watch does not show
-	w.leasesAfter(time.Minute, 1)
+	clear(sc.mem.leases) // the other node releases it, which this node's watch does not show
+	sc.wantLeasesAfter(time.Minute, 1)
 }
 
 func TestStaleLeaseCausesNoConflict(t *testing.T) {
-	w := newScene(t)
-	w.startOperator()
-	old := w.add(w.b, w.barePod(), one)
-	stale := w.lease(onlyAddr).Spec.Holders
-	w.stop(old)
-	s := w.add(w.a, w.barePod(), one)
-	w.sandboxes[0].addrs = nil // unprotected for a moment
+	sc := newScene(t)
+	sc.startOperator()
+	old := sc.add(sc.b, sc.barePod(), one)
+	stale := sc.lease(onlyAddr).Spec.Holders
+	sc.stop(old)
+	s := sc.add(sc.a, sc.barePod(), one)
+	sc.sandboxes[0].addrs = nil // unprotected for a moment
 	for _, l := range []*Lease{Object("", one.Network, onlyAddr, stale...), Object("", one.Network, onlyAddr)} {
 		if len(l.Spec.Holders) == 0 {
 			l.Spec.Claim = &Reference{Namespace: "ns", Name: "deleted"}
 		}
-		w.notify(w.lease(onlyAddr), w.mem.put(l, true))
-		w.run(3 * time.Minute)
-		if len(w.held(s, onlyAddr)) != 1 || len(w.conflicts) > 0 {
-			t.Errorf("got %+v and the conflicts %v, want the running pod's lease and none", w.lease(onlyAddr), w.conflicts)
+		sc.notify(sc.lease(onlyAddr), sc.mem.put(l, true))
+		sc.run(3 * time.Minute)
+		if len(sc.held(s, onlyAddr)) != 1 || len(sc.conflicts) > 0 {
+			t.Errorf("got %+v and the conflicts %v, want the running pod's lease and none", sc.lease(onlyAddr), sc.conflicts)
 		}
 	}
 }
 
 func TestLeaseUnderFormerNodeNameIsNoConflict(t *testing.T) {
-	w := newScene(t)
-	w.add(w.a, w.barePod(), one)
-	h := w.lease(onlyAddr).Spec.Holders[0]
+	sc := newScene(t)
+	sc.add(sc.a, sc.barePod(), one)
+	h := sc.lease(onlyAddr).Spec.Holders[0]
 	h.Node = "former"
-	w.leaseTo(h)
-	w.run(time.Minute)
-	if len(w.conflicts) > 0 {
-		t.Errorf("conflicts %v, want none", w.conflicts)
+	sc.leaseTo(h)
+	sc.run(time.Minute)
+	if len(sc.conflicts) > 0 {
+		t.Errorf("conflicts %v, want none", sc.conflicts)
 	}
 }
 
@@ -107,16 +107,16 @@ func (sc scene) decline(s *sandbox) (err error) {
 }
 
 func TestDeclinedLeaseIsNotRestored(t *testing.T) {
-	w := newScene(t)
-	s := w.add(w.a, w.barePod(), one)
-	if err := w.decline(s); err != nil {
+	sc := newScene(t)
+	s := sc.add(sc.a, sc.barePod(), one)
+	if err := sc.decline(s); err != nil {
 		t.Fatal(err)
 	}
-	w.a.stopAgent()
-	w.startAgent(w.a)
-	w.run(time.Minute)
-	w.stop(s)
-	if l := w.lease(onlyAddr); l == nil || !foreign(l, w.now()) || len(w.conflicts) > 0 {
-		t.Errorf("got %+v and the conflicts %v, want a lease for the other host and none", l, w.conflicts)
+	sc.a.stopAgent()
+	sc.startAgent(sc.a)
+	sc.run(time.Minute)
+	sc.stop(s)
+	if l := sc.lease(onlyAddr); l == nil || !foreign(l, sc.now()) || len(sc.conflicts) > 0 {
+		t.Errorf("got %+v and the conflicts %v, want a lease for the other host and none", l, sc.conflicts)
 	}
 }

@@ -26,21 +26,21 @@ func TestRunningWorkloadKeepsItsAddressesWhenStickyIsTurnedOn(t *testing.T) {
 		for _, verb := range []string{"none", "create claim", "update claim", "update"} {
 			for name, f := range map[string]fault{"crash": crashBefore, "no answer": loseAnswer} {
 				t.Run(kind+"/"+verb+"/"+name, func(t *testing.T) {
-					w := newScene(t)
+					sc := newScene(t)
 					twice := func(r ipam.Request) *sandbox {
-						pod, first := start(w, r)
+						pod, first := start(sc, r)
 						second := first
 						second.Interface = wan
-						return w.add(w.a, pod, first, second)
+						return sc.add(sc.a, pod, first, second)
 					}
 					before := twice(roomyDual)
-					bare := w.add(w.a, w.barePod(), roomyDual)
-					w.inject(verb, f, 1)
-					w.turnStickyOn()
-					w.stop(before)
-					w.stop(bare)
-					w.leasesAfter(0, 4)
-					w.same(before, twice(sticky(roomyDual)))
+					bare := sc.add(sc.a, sc.barePod(), roomyDual)
+					sc.inject(verb, f, 1)
+					sc.turnStickyOn()
+					sc.stop(before)
+					sc.stop(bare)
+					sc.wantLeasesAfter(0, 4)
+					sc.wantSameAddresses(before, twice(sticky(roomyDual)))
 				})
 			}
 		}
@@ -48,38 +48,38 @@ func TestRunningWorkloadKeepsItsAddressesWhenStickyIsTurnedOn(t *testing.T) {
 }
 
 func TestEarlierAddressReturnsWhenStickyIsTurnedOnAgain(t *testing.T) {
-	w := newScene(t)
-	first := w.add(w.a, w.replica("web-0"), sticky(roomyDual))
-	w.stop(first)
-	between := w.add(w.a, w.replica("web-0"), roomyDual)
-	w.turnStickyOn()
-	w.stop(between)
-	w.leasesAfter(0, 2)
-	w.same(first, w.add(w.b, w.replica("web-0"), sticky(roomyDual)))
+	sc := newScene(t)
+	first := sc.add(sc.a, sc.replica("web-0"), sticky(roomyDual))
+	sc.stop(first)
+	between := sc.add(sc.a, sc.replica("web-0"), roomyDual)
+	sc.turnStickyOn()
+	sc.stop(between)
+	sc.wantLeasesAfter(0, 2)
+	sc.wantSameAddresses(first, sc.add(sc.b, sc.replica("web-0"), sticky(roomyDual)))
 }
 
 func TestStickyTurnedOnDuringAMigration(t *testing.T) {
-	w := newScene(t)
+	sc := newScene(t)
 	r := guest(roomyDual, lan)
-	source := w.add(w.a, w.vmPod("vm/1"), r)
-	target := w.add(w.b, w.vmPod("vm/1"), r)
-	w.turnStickyOn()
-	w.stop(source)
-	w.stop(target)
-	w.same(source, w.add(w.a, w.vmPod("vm/2"), sticky(r)))
+	source := sc.add(sc.a, sc.vmPod("vm/1"), r)
+	target := sc.add(sc.b, sc.vmPod("vm/1"), r)
+	sc.turnStickyOn()
+	sc.stop(source)
+	sc.stop(target)
+	sc.wantSameAddresses(source, sc.add(sc.a, sc.vmPod("vm/2"), sticky(r)))
 }
 
 func TestLeaseThatWasClaimedLaterIsRepaired(t *testing.T) {
-	w := newScene(t)
-	s := w.add(w.a, w.replica("web-0"), roomyDual)
-	w.turnStickyOn()
-	reserved := withHolders(w.lease(s.addrs[0]), nil)
-	w.deleteLeases()
-	w.mem.put(reserved, true) // the operator is faster for one of them
-	w.leasesAfter(5*time.Minute, 2)
-	for _, l := range w.mem.leases {
-		if l.Spec.Claim == nil || len(l.Spec.Holders) != 1 || len(w.conflicts) > 0 {
-			t.Errorf("got %+v and the conflicts %v, want a claim, a holder and none", l.Spec, w.conflicts)
+	sc := newScene(t)
+	s := sc.add(sc.a, sc.replica("web-0"), roomyDual)
+	sc.turnStickyOn()
+	reserved := withHolders(sc.lease(s.addrs[0]), nil)
+	sc.deleteLeases()
+	sc.mem.put(reserved, true) // the operator is faster for one of them
+	sc.wantLeasesAfter(5*time.Minute, 2)
+	for _, l := range sc.mem.leases {
+		if l.Spec.Claim == nil || len(l.Spec.Holders) != 1 || len(sc.conflicts) > 0 {
+			t.Errorf("got %+v and the conflicts %v, want a claim, a holder and none", l.Spec, sc.conflicts)
 		}
 	}
 }

@@ -11,26 +11,26 @@ import (
 )
 
 func TestClaimOfTheSameNameInAnotherNamespaceKeepsItsAddress(t *testing.T) {
-	w := newScene(t)
+	sc := newScene(t)
 	r := withClaim(one, "vm")
-	w.newClaim("vm")
-	w.del(w.add(w.a, w.launcher("first"), r))
-	w.leasesAfter(time.Second, 1)
-	theirs := w.lease(onlyAddr).DeepCopy()
+	sc.newClaim("vm")
+	sc.del(sc.add(sc.a, sc.launcher("first"), r))
+	sc.wantLeasesAfter(time.Second, 1)
+	theirs := sc.lease(onlyAddr).DeepCopy()
 	theirs.Spec.Claim.Namespace = "other"
-	w.mem.put(theirs, false)
-	w.addWants(ErrInUse, w.b, w.launcher("second"), r)
+	sc.mem.put(theirs, false)
+	sc.wantAddError(ErrInUse, sc.b, sc.launcher("second"), r)
 }
 
 func TestReplicasDoNotShareTheAddressOfOneClaim(t *testing.T) {
-	w := newScene(t)
+	sc := newScene(t)
 	r := withClaim(sparse, "web")
-	w.newClaim("web")
+	sc.newClaim("web")
 	replica := func() Reference {
-		ref := w.barePod()
-		w.pods[ref.Name] = Pod{UID: ref.UID, Controller: metav1.OwnerReference{Kind: "ReplicaSet", UID: "same"}}
+		ref := sc.barePod()
+		sc.pods[ref.Name] = Pod{UID: ref.UID, Controller: metav1.OwnerReference{Kind: "ReplicaSet", UID: "same"}}
 		return ref
 	}
-	w.add(w.a, replica(), r)
-	w.addWants(ErrInUse, w.b, replica(), r)
+	sc.add(sc.a, replica(), r)
+	sc.wantAddError(ErrInUse, sc.b, replica(), r)
 }

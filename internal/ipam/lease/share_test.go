@@ -17,21 +17,21 @@ import (
 )
 
 func TestAddressOutsideRangesBelongsToOneWorkload(t *testing.T) {
-	w := newScene(t)
+	sc := newScene(t)
 	r := outside(sparse, onlyAddr)
-	old := w.add(w.a, w.deployed("web"), r)
-	w.addWants(ErrFull, w.b, w.barePod(), one)
-	w.addWants(ErrInUse, w.b, w.barePod(), r)
-	w.addWants(ErrInUse, w.b, w.deployed("shop"), r)
-	namesake := w.deployed("web")
+	old := sc.add(sc.a, sc.deployed("web"), r)
+	sc.wantAddError(ErrFull, sc.b, sc.barePod(), one)
+	sc.wantAddError(ErrInUse, sc.b, sc.barePod(), r)
+	sc.wantAddError(ErrInUse, sc.b, sc.deployed("shop"), r)
+	namesake := sc.deployed("web")
 	namesake.Namespace = "other"
-	w.addWants(ErrInUse, w.b, namesake, r)
+	sc.wantAddError(ErrInUse, sc.b, namesake, r)
 
-	next := w.add(w.b, w.deployed("web"), r) // a rolling update
-	w.del(old)
-	w.leasesAfter(time.Second, 2)
-	w.del(next)
-	w.leasesAfter(time.Second, 0)
+	next := sc.add(sc.b, sc.deployed("web"), r) // a rolling update
+	sc.del(old)
+	sc.wantLeasesAfter(time.Second, 2)
+	sc.del(next)
+	sc.wantLeasesAfter(time.Second, 0)
 }
 
 func TestReplicasDoNotShareAddress(t *testing.T) {
@@ -41,29 +41,29 @@ func TestReplicasDoNotShareAddress(t *testing.T) {
 	}{
 		{"ReplicaSet", "a", ErrInUse}, {"StatefulSet", "b", ErrInUse}, {"DaemonSet", "b", ErrInUse}, {"DaemonSet", "a", nil}, {vmiKind, "b", nil},
 	} {
-		w := newScene(t)
+		sc := newScene(t)
 		r := outside(request(), onlyAddr)
 		pod := func(node string) Reference {
-			ref := w.barePod()
-			w.pods[ref.Name] = Pod{UID: ref.UID, Node: node, Workload: "web", Controller: metav1.OwnerReference{Kind: c.kind, UID: "same"}}
+			ref := sc.barePod()
+			sc.pods[ref.Name] = Pod{UID: ref.UID, Node: node, Workload: "web", Controller: metav1.OwnerReference{Kind: c.kind, UID: "same"}}
 			return ref
 		}
 		if c.kind == "ReplicaSet" {
-			w.add(w.a, w.deployed("web"), r) // a pod of the old revision admits only one of the new
+			sc.add(sc.a, sc.deployed("web"), r) // a pod of the old revision admits only one of the new
 		}
-		w.add(w.a, pod("a"), r)
-		w.addWants(c.want, w.b, pod(c.node), r)
+		sc.add(sc.a, pod("a"), r)
+		sc.wantAddError(c.want, sc.b, pod(c.node), r)
 	}
 }
 
 // on returns a request for onlyAddr, outside the ranges of a network that all agents know.
-func (w scene) on(n Network) ipam.Request {
-	if w.segments == nil {
-		w.segments = map[string]string{}
+func (sc scene) on(n Network) ipam.Request {
+	if sc.segments == nil {
+		sc.segments = map[string]string{}
 	}
 	n.Type = ipam.Type
-	w.segments[n.Name] = n.Segment
-	for _, node := range w.nodes {
+	sc.segments[n.Name] = n.Segment
+	for _, node := range sc.nodes {
 		node.agent.SetNetwork(n)
 	}
 	r := outside(request(), onlyAddr)
@@ -72,61 +72,61 @@ func (w scene) on(n Network) ipam.Request {
 }
 
 func TestAddressOutsideRangesIsUniquePerSegment(t *testing.T) {
-	w := newScene(t)
-	red := w.on(Network{Name: "ns/red", Segment: "br1"})
-	blue := w.on(Network{Name: "ns/blue", Segment: "br2"})
-	copyOfRed := w.on(Network{Name: "other/red", Segment: "br1"})
+	sc := newScene(t)
+	red := sc.on(Network{Name: "ns/red", Segment: "br1"})
+	blue := sc.on(Network{Name: "ns/blue", Segment: "br2"})
+	copyOfRed := sc.on(Network{Name: "other/red", Segment: "br1"})
 	unknown := outside(request(), onlyAddr)
-	first := w.add(w.a, w.deployed("web"), red)
-	w.addWants(ErrInUse, w.b, w.barePod(), copyOfRed)
-	w.addWants(ErrInUse, w.b, w.barePod(), unknown)
-	second := w.add(w.b, w.deployed("shop"), blue)
-	w.addWants(ErrInUse, w.a, w.barePod(), blue)
-	w.addWants(ErrInUse, w.a, w.deployed("web"), blue) // its place on red gives it none on blue
-	next := w.add(w.a, w.deployed("shop"), blue)
+	first := sc.add(sc.a, sc.deployed("web"), red)
+	sc.wantAddError(ErrInUse, sc.b, sc.barePod(), copyOfRed)
+	sc.wantAddError(ErrInUse, sc.b, sc.barePod(), unknown)
+	second := sc.add(sc.b, sc.deployed("shop"), blue)
+	sc.wantAddError(ErrInUse, sc.a, sc.barePod(), blue)
+	sc.wantAddError(ErrInUse, sc.a, sc.deployed("web"), blue) // its place on red gives it none on blue
+	next := sc.add(sc.a, sc.deployed("shop"), blue)
 
-	w.del(first)
-	w.leasesAfter(time.Second, 1)
-	w.addWants(ErrInUse, w.a, w.barePod(), blue)
-	w.addWants(ErrFull, w.a, w.barePod(), one)
-	third := w.add(w.a, w.barePod(), copyOfRed)
+	sc.del(first)
+	sc.wantLeasesAfter(time.Second, 1)
+	sc.wantAddError(ErrInUse, sc.a, sc.barePod(), blue)
+	sc.wantAddError(ErrFull, sc.a, sc.barePod(), one)
+	third := sc.add(sc.a, sc.barePod(), copyOfRed)
 	for _, s := range []*sandbox{second, next, third} {
-		w.del(s)
+		sc.del(s)
 	}
-	w.leasesAfter(time.Second, 0)
+	sc.wantLeasesAfter(time.Second, 0)
 }
 
 // The lease of a VM or an import is shared, although its address comes from a range.
 func TestAddressInRangeIsNotSharedWithOtherSegment(t *testing.T) {
-	w := newScene(t)
-	w.on(Network{Name: one.Network, Segment: "br1", Ranges: one.Ranges})
-	w.importPod(w.a, onlyAddr)
-	w.addWants(ErrInUse, w.b, w.barePod(), w.on(Network{Name: "ns/blue", Segment: "br2"}))
+	sc := newScene(t)
+	sc.on(Network{Name: one.Network, Segment: "br1", Ranges: one.Ranges})
+	sc.importPod(sc.a, onlyAddr)
+	sc.wantAddError(ErrInUse, sc.b, sc.barePod(), sc.on(Network{Name: "ns/blue", Segment: "br2"}))
 }
 
 func TestPickedAddressIsNotSharedWithinWorkload(t *testing.T) {
-	w := newScene(t)
-	w.add(w.a, w.deployed("web"), one)
-	w.addWants(ErrInUse, w.b, w.deployed("web"), outside(request(), onlyAddr))
-	w.addWants(ErrInUse, w.b, w.deployed("web"), asking(one, onlyAddr))
+	sc := newScene(t)
+	sc.add(sc.a, sc.deployed("web"), one)
+	sc.wantAddError(ErrInUse, sc.b, sc.deployed("web"), outside(request(), onlyAddr))
+	sc.wantAddError(ErrInUse, sc.b, sc.deployed("web"), asking(one, onlyAddr))
 }
 
 func TestDeploymentWithImportedAddressRollsOut(t *testing.T) {
-	w := newScene(t)
-	old := w.importPod(w.a, onlyAddr)
+	sc := newScene(t)
+	old := sc.importPod(sc.a, onlyAddr)
 	old.workload = "web"
-	w.pods[old.Pod.Name] = Pod{UID: old.Pod.UID, Workload: "web"}
-	for _, n := range w.nodes[1:3] {
-		w.add(n, w.deployed("web"), outside(request(), onlyAddr))
+	sc.pods[old.Pod.Name] = Pod{UID: old.Pod.UID, Workload: "web"}
+	for _, n := range sc.nodes[1:3] {
+		sc.add(n, sc.deployed("web"), outside(request(), onlyAddr))
 	}
 }
 
 func TestClaimDoesNotKeepAddressOutsideRanges(t *testing.T) {
-	w := newScene(t)
-	first := w.add(w.a, w.replica("web-0"), sticky(outside(sparse, onlyAddr)))
-	w.del(first)
-	w.leasesAfter(time.Second, 1)
-	if got := w.add(w.b, w.replica("web-0"), sticky(outside(sparse, netip.MustParseAddr("10.0.0.2")))).addrs; got[0] != first.addrs[0] {
+	sc := newScene(t)
+	first := sc.add(sc.a, sc.replica("web-0"), sticky(outside(sparse, onlyAddr)))
+	sc.del(first)
+	sc.wantLeasesAfter(time.Second, 1)
+	if got := sc.add(sc.b, sc.replica("web-0"), sticky(outside(sparse, netip.MustParseAddr("10.0.0.2")))).addrs; got[0] != first.addrs[0] {
 		t.Errorf("after a change of the requested address, the pod has %s; want %s first", got, first.addrs[0])
 	}
 }

@@ -33,82 +33,82 @@ func stickyNetworks(list string) (requests []ipam.Request) {
 }
 
 func TestStickyAddressesFollowTheirNetworks(t *testing.T) {
-	w := newScene(t)
+	sc := newScene(t)
 	first := map[string]netip.Addr{}
-	w.startOperator()
+	sc.startOperator()
 	for i, list := range []string{"data", "plain,data", "backup,data", "data,backup", "copy,backup,data", "backup", "data,copy", "copy,data,backup"} {
-		s := w.add(w.nodes[i%2], w.replica("web-0"), stickyNetworks(list)...)
+		s := sc.add(sc.nodes[i%2], sc.replica("web-0"), stickyNetworks(list)...)
 		for j, name := range strings.Split(list, ",") {
 			if want, seen := first[name]; seen && s.addrs[j] != want {
 				t.Errorf("with networks %s, %s has %s; want %s", list, name, s.addrs[j], want)
 			}
 			first[name] = s.addrs[j]
 		}
-		w.del(s)
-		w.run(time.Minute)
+		sc.del(s)
+		sc.run(time.Minute)
 	}
-	w.leasesAfter(0, 3)
-	if c := w.mem.claims["ns/web-0.net1"]; len(w.mem.claims) != 3 || c.Addresses()[0] != first["data"] {
-		t.Errorf("claims %s; want three, and web-0.net1 with %s", slices.Sorted(maps.Keys(w.mem.claims)), first["data"])
+	sc.wantLeasesAfter(0, 3)
+	if c := sc.mem.claims["ns/web-0.net1"]; len(sc.mem.claims) != 3 || c.Addresses()[0] != first["data"] {
+		t.Errorf("claims %s; want three, and web-0.net1 with %s", slices.Sorted(maps.Keys(sc.mem.claims)), first["data"])
 	}
 }
 
 func TestNetworkAttachedTwiceHasTwoClaims(t *testing.T) {
-	w := newScene(t)
-	first := w.add(w.a, w.replica("web-0"), stickyNetworks("data")...)
+	sc := newScene(t)
+	first := sc.add(sc.a, sc.replica("web-0"), stickyNetworks("data")...)
 	plugged := stickyNetworks("data")[0]
 	plugged.Interface = "net2"
-	second := w.add(w.a, first.Pod, plugged)
-	w.del(first)
-	w.del(second)
-	w.run(time.Second)
-	if got, want := w.add(w.b, w.replica("web-0"), stickyNetworks("data,data")...).addrs, slices.Concat(first.addrs, second.addrs); !slices.Equal(got, want) {
+	second := sc.add(sc.a, first.Pod, plugged)
+	sc.del(first)
+	sc.del(second)
+	sc.run(time.Second)
+	if got, want := sc.add(sc.b, sc.replica("web-0"), stickyNetworks("data,data")...).addrs, slices.Concat(first.addrs, second.addrs); !slices.Equal(got, want) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
 
 func TestStickyPodIgnoresClaimsOfOtherPods(t *testing.T) {
-	w := newScene(t)
-	other := w.add(w.a, w.replica("web-0.x-1"), sticky(sparse))
-	w.del(other)
-	w.run(time.Second)
-	if got := w.add(w.a, w.replica("web-0"), sticky(sparse)).addrs; slices.Equal(got, other.addrs) {
+	sc := newScene(t)
+	other := sc.add(sc.a, sc.replica("web-0.x-1"), sticky(sparse))
+	sc.del(other)
+	sc.run(time.Second)
+	if got := sc.add(sc.a, sc.replica("web-0"), sticky(sparse)).addrs; slices.Equal(got, other.addrs) {
 		t.Errorf("web-0 has %s of pod web-0.x-1", got)
 	}
 }
 
 func TestLostLeaseOfMovedClaimIsRecreatedWithIt(t *testing.T) {
-	w := newScene(t)
-	w.del(w.add(w.a, w.replica("web-0"), stickyNetworks("data")...))
-	s := w.add(w.a, w.replica("web-0"), stickyNetworks("plain,data")...)
-	w.deleteLeases()
-	w.leasesAfter(time.Second, 2)
-	if claim := w.lease(s.addrs[1]).Spec.Claim; claim == nil || claim.Name != "web-0.net1" {
+	sc := newScene(t)
+	sc.del(sc.add(sc.a, sc.replica("web-0"), stickyNetworks("data")...))
+	s := sc.add(sc.a, sc.replica("web-0"), stickyNetworks("plain,data")...)
+	sc.deleteLeases()
+	sc.wantLeasesAfter(time.Second, 2)
+	if claim := sc.lease(s.addrs[1]).Spec.Claim; claim == nil || claim.Name != "web-0.net1" {
 		t.Errorf("the lease has the claim %v, want web-0.net1", claim)
 	}
 }
 
 func TestOrphanedClaimGetsNewOwner(t *testing.T) {
-	w := newScene(t)
-	first := w.add(w.a, w.replica("web-0"), stickyNetworks("data")...)
-	c := w.mem.claims["ns/web-0.net1"]
+	sc := newScene(t)
+	first := sc.add(sc.a, sc.replica("web-0"), stickyNetworks("data")...)
+	c := sc.mem.claims["ns/web-0.net1"]
 	c.OwnerReferences = nil
-	w.mem.claims["ns/web-0.net1"] = c
+	sc.mem.claims["ns/web-0.net1"] = c
 	for _, owner := range []metav1.OwnerReference{{}, {Kind: "StatefulSet", Name: "web", UID: "recreated"}} {
-		w.del(w.sandboxes[0])
-		w.run(time.Second)
-		if got := w.add(w.b, w.newPod("web-0", owner), stickyNetworks("plain,data")...).addrs[1]; got != first.addrs[0] {
+		sc.del(sc.sandboxes[0])
+		sc.run(time.Second)
+		if got := sc.add(sc.b, sc.newPod("web-0", owner), stickyNetworks("plain,data")...).addrs[1]; got != first.addrs[0] {
 			t.Errorf("the pod of %q has %s, want %s", owner.UID, got, first.addrs[0])
 		}
 	}
-	if owners := w.mem.claims["ns/web-0.net1"].OwnerReferences; len(owners) != 1 || owners[0].UID != "recreated" {
+	if owners := sc.mem.claims["ns/web-0.net1"].OwnerReferences; len(owners) != 1 || owners[0].UID != "recreated" {
 		t.Errorf("owners %v, want the recreated StatefulSet", owners)
 	}
 }
 
 func TestStickyAddressFollowsTheConfiguration(t *testing.T) {
 	for kind, start := range workloads {
-		w := newScene(t)
+		sc := newScene(t)
 		for _, step := range []struct {
 			usable, want string
 			events       int
@@ -125,20 +125,20 @@ func TestStickyAddressFollowsTheConfiguration(t *testing.T) {
 			{"10.1.0.3-10.1.0.9/24", "10.1.0.3", 6},
 			{"10.1.0.1-10.1.0.9/24", "10.1.0.1", 7}, // two edits are reverted at once
 		} {
-			pod, r := start(w, sticky(lowest(request(step.usable))))
-			w.stop(w.gets(step.want, w.a, pod, r))
-			if len(w.replaced) != step.events || len(w.mem.claims) != 1 {
-				t.Errorf("%s in %s: %d claims and the events %q, want 1 and %d", kind, step.usable, len(w.mem.claims), w.replaced, step.events)
+			pod, r := start(sc, sticky(lowest(request(step.usable))))
+			sc.stop(sc.gets(step.want, sc.a, pod, r))
+			if len(sc.replaced) != step.events || len(sc.mem.claims) != 1 {
+				t.Errorf("%s in %s: %d claims and the events %q, want 1 and %d", kind, step.usable, len(sc.mem.claims), sc.replaced, step.events)
 			}
 		}
 	}
 }
 
 func TestPodOfAnyControllerUsesTheClaimWithItsName(t *testing.T) {
-	w := newScene(t)
-	w.newClaim("job-0.net1")
-	s := w.add(w.a, w.newPod("job-0", metav1.OwnerReference{Kind: "Job"}), sticky(sparse))
-	if got := w.mem.claims["ns/job-0.net1"].Addresses(); !slices.Equal(got, s.addrs) {
+	sc := newScene(t)
+	sc.newClaim("job-0.net1")
+	s := sc.add(sc.a, sc.newPod("job-0", metav1.OwnerReference{Kind: "Job"}), sticky(sparse))
+	if got := sc.mem.claims["ns/job-0.net1"].Addresses(); !slices.Equal(got, s.addrs) {
 		t.Errorf("the claim has %s, want %s", got, s.addrs)
 	}
 }

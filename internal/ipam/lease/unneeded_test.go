@@ -49,23 +49,23 @@ func TestPodAsksForOneUnneededAddress(t *testing.T) {
 		"requested":  {asking(pair, onlyAddr.Next()), ErrInUse},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newScene(t)
-			w.idleClaims()
-			pod := w.barePod()
-			w.addWants(tt.blocked, w.b, pod, tt.request)
-			w.markUnneeded()
-			w.reason("does not need it")
-			w.run(minFullTime)
+			sc := newScene(t)
+			sc.idleClaims()
+			pod := sc.barePod()
+			sc.wantAddError(tt.blocked, sc.b, pod, tt.request)
+			sc.markUnneeded()
+			sc.wantReason("does not need it")
+			sc.run(minFullTime)
 			for range 3 { // the operator is down
-				w.addWants(tt.blocked, w.b, pod, tt.request)
+				sc.wantAddError(tt.blocked, sc.b, pod, tt.request)
 			}
-			wanted := w.wanted()
+			wanted := sc.wanted()
 			if len(wanted) != 1 {
 				t.Fatalf("%d leases are wanted, want 1", len(wanted))
 			}
-			w.freeWanted()
-			w.gets(wanted[0].Spec.Address, w.b, pod, tt.request)
-			if n := len(w.wanted()); n > 0 {
+			sc.freeWanted()
+			sc.gets(wanted[0].Spec.Address, sc.b, pod, tt.request)
+			if n := len(sc.wanted()); n > 0 {
 				t.Errorf("%d more leases are wanted, want none", n)
 			}
 		})
@@ -73,87 +73,87 @@ func TestPodAsksForOneUnneededAddress(t *testing.T) {
 }
 
 func TestUnneededAddressIsHandedOverWithinOneAttempt(t *testing.T) {
-	w := newScene(t)
-	w.idleClaims()
-	w.markUnneeded()
-	w.after(2*time.Second, w.freeWanted)
-	first := w.startAdd(w.b, w.barePod(), pair)
-	second := w.startAdd(w.a, w.barePod(), pair)
-	if w.wait(first).err != nil || w.wait(second).err != nil {
+	sc := newScene(t)
+	sc.idleClaims()
+	sc.markUnneeded()
+	sc.after(2*time.Second, sc.freeWanted)
+	first := sc.startAdd(sc.b, sc.barePod(), pair)
+	second := sc.startAdd(sc.a, sc.barePod(), pair)
+	if sc.wait(first).err != nil || sc.wait(second).err != nil {
 		t.Errorf("got %v and %v, want an address for each pod", first.err, second.err)
 	}
 }
 
 func TestUnneededAddressIsNotWantedWithoutNeed(t *testing.T) {
-	w := newScene(t)
-	w.idleClaims()
-	w.markUnneeded()
-	w.gets("10.0.0.3", w.b, w.barePod(), request("10.0.0.1-10.0.0.3/24"))
-	w.addWants(ErrFull, w.b, w.barePod(), request("10.0.0.3-10.0.0.3/24"))
-	w.add(w.b, w.replica("web-0"), sticky(pair))
-	if n := len(w.wanted()); n > 0 {
+	sc := newScene(t)
+	sc.idleClaims()
+	sc.markUnneeded()
+	sc.gets("10.0.0.3", sc.b, sc.barePod(), request("10.0.0.1-10.0.0.3/24"))
+	sc.wantAddError(ErrFull, sc.b, sc.barePod(), request("10.0.0.3-10.0.0.3/24"))
+	sc.add(sc.b, sc.replica("web-0"), sticky(pair))
+	if n := len(sc.wanted()); n > 0 {
 		t.Errorf("%d leases are wanted, want none", n)
 	}
 }
 
 func TestPodKeepsAnAddressOfItsOwnChoice(t *testing.T) {
-	w := newScene(t)
+	sc := newScene(t)
 	r := sticky(lowest(pair))
-	w.stop(w.gets("10.0.0.1", w.a, w.replica("web-0"), r))
-	w.stop(w.gets("10.0.0.2", w.a, w.replica("web-0"), asking(r, onlyAddr.Next())))
-	w.gets("10.0.0.2", w.a, w.replica("web-0"), r)
+	sc.stop(sc.gets("10.0.0.1", sc.a, sc.replica("web-0"), r))
+	sc.stop(sc.gets("10.0.0.2", sc.a, sc.replica("web-0"), asking(r, onlyAddr.Next())))
+	sc.gets("10.0.0.2", sc.a, sc.replica("web-0"), r)
 }
 
 func TestEarlierAddressThatAnotherPodHasIsNotAwaited(t *testing.T) {
-	w := newScene(t)
-	w.stop(w.add(w.a, w.replica("web-0"), sticky(one)))
-	w.stop(w.add(w.a, w.replica("web-0"), sticky(request("10.0.0.2-10.0.0.2/24"))))
-	delete(w.mem.leases, Name("", onlyAddr))
-	clear(w.delivered)
-	w.add(w.b, w.barePod(), one)
-	w.gets("10.0.0.2", w.a, w.replica("web-0"), sticky(pair))
+	sc := newScene(t)
+	sc.stop(sc.add(sc.a, sc.replica("web-0"), sticky(one)))
+	sc.stop(sc.add(sc.a, sc.replica("web-0"), sticky(request("10.0.0.2-10.0.0.2/24"))))
+	delete(sc.mem.leases, Name("", onlyAddr))
+	clear(sc.delivered)
+	sc.add(sc.b, sc.barePod(), one)
+	sc.gets("10.0.0.2", sc.a, sc.replica("web-0"), sticky(pair))
 }
 
 func TestPodThatMovesToAnotherZoneRemembersItsAddress(t *testing.T) {
-	w := newScene(t)
+	sc := newScene(t)
 	zoneA := sticky(one)
 	zoneB := sticky(request("10.0.1.1-10.0.1.1/24"))
-	network := w.network
+	network := sc.network
 	network.Ranges = slices.Concat(zoneA.Ranges, zoneB.Ranges)
-	w.b.agent.SetNetwork(network)
-	w.stop(w.add(w.a, w.replica("web-0"), zoneA))
-	w.stop(w.gets("10.0.1.1", w.b, w.replica("web-0"), zoneB))
-	if got := Earlier(w.lease(netip.MustParseAddr("10.0.1.1"))); !slices.Equal(got, []netip.Addr{onlyAddr}) || len(w.replaced) != 1 {
-		t.Errorf("the new address stands in for %s, with the events %q; want 10.0.0.1, and one event", got, w.replaced)
+	sc.b.agent.SetNetwork(network)
+	sc.stop(sc.add(sc.a, sc.replica("web-0"), zoneA))
+	sc.stop(sc.gets("10.0.1.1", sc.b, sc.replica("web-0"), zoneB))
+	if got := Earlier(sc.lease(netip.MustParseAddr("10.0.1.1"))); !slices.Equal(got, []netip.Addr{onlyAddr}) || len(sc.replaced) != 1 {
+		t.Errorf("the new address stands in for %s, with the events %q; want 10.0.0.1, and one event", got, sc.replaced)
 	}
-	w.gets("10.0.0.1", w.a, w.replica("web-0"), zoneA) // the operator has not freed it yet
+	sc.gets("10.0.0.1", sc.a, sc.replica("web-0"), zoneA) // the operator has not freed it yet
 }
 
 func TestUnneededAddressOfAnotherSpaceIsNotWanted(t *testing.T) {
-	w := newScene(t)
-	w.idleClaims()
-	w.markUnneeded()
-	w.mem.put(Object("red", "ns/other", onlyAddr, Holder{Node: "other"}), true)
-	w.addWants(ErrFull, w.b, w.barePod(), onNetwork(one, "other", "red"))
-	if n := len(w.wanted()); n > 0 {
+	sc := newScene(t)
+	sc.idleClaims()
+	sc.markUnneeded()
+	sc.mem.put(Object("red", "ns/other", onlyAddr, Holder{Node: "other"}), true)
+	sc.wantAddError(ErrFull, sc.b, sc.barePod(), onNetwork(one, "other", "red"))
+	if n := len(sc.wanted()); n > 0 {
 		t.Errorf("%d leases are wanted, want none", n)
 	}
 }
 
 func TestPodWhoseClaimsAreUnknownAsksForNoOtherAddress(t *testing.T) {
-	w := newScene(t)
-	w.idleClaims()
-	w.markUnneeded()
-	w.script = func(verb string) fault {
+	sc := newScene(t)
+	sc.idleClaims()
+	sc.markUnneeded()
+	sc.script = func(verb string) fault {
 		if verb == "list claims" {
 			return loseRequest
 		}
 		return noFault
 	}
 
-	w.addWants(errNoAnswer, w.b, w.replica("web-1"), pair)
+	sc.wantAddError(errNoAnswer, sc.b, sc.replica("web-1"), pair)
 
-	if n := len(w.wanted()); n > 0 {
+	if n := len(sc.wanted()); n > 0 {
 		t.Errorf("%d leases are wanted, want none", n)
 	}
 }

@@ -78,18 +78,18 @@ func (sc scene) stop(s *sandbox) {
 }
 
 func TestLaunchersOfOneVMIShareAddressesWithoutClaim(t *testing.T) {
-	w := newScene(t)
+	sc := newScene(t)
 	requests := []ipam.Request{guest(dual, lan), guest(dual, wan)}
-	source := w.add(w.a, w.vmPod("vm/1"), requests...)
-	w.stop(w.same(source, w.add(w.b, w.vmPod("vm/1"), requests...))) // a failed migration
-	target := w.same(source, w.add(w.b, w.vmPod("vm/1"), requests...))
-	w.stop(source)
-	w.leasesAfter(time.Hour, 4)
-	w.addWants(ErrInUse, w.a, w.vmPod("other/1"), guest(asking(single, source.addrs[0]), lan))
-	w.stop(target)
-	w.leasesAfter(0, 0)
-	if len(w.mem.claims) > 0 {
-		t.Errorf("got the claims %v, want none", w.mem.claims)
+	source := sc.add(sc.a, sc.vmPod("vm/1"), requests...)
+	sc.stop(sc.wantSameAddresses(source, sc.add(sc.b, sc.vmPod("vm/1"), requests...))) // a failed migration
+	target := sc.wantSameAddresses(source, sc.add(sc.b, sc.vmPod("vm/1"), requests...))
+	sc.stop(source)
+	sc.wantLeasesAfter(time.Hour, 4)
+	sc.wantAddError(ErrInUse, sc.a, sc.vmPod("other/1"), guest(asking(single, source.addrs[0]), lan))
+	sc.stop(target)
+	sc.wantLeasesAfter(0, 0)
+	if len(sc.mem.claims) > 0 {
+		t.Errorf("got the claims %v, want none", sc.mem.claims)
 	}
 }
 
@@ -100,24 +100,24 @@ func TestMigrationToAnotherZoneIsRefused(t *testing.T) {
 		return r
 	}
 	for _, ifName := range []string{lan, "net1"} {
-		w := newScene(t)
-		source := w.add(w.a, w.vmPod("vm/1"), guest(one, ifName))
-		w.addWants(ErrNotKept, w.b, w.vmPod("vm/1"), zoned("10.9.0.1-10.9.0.9/24"))
-		w.leasesAfter(0, 1)
-		w.stop(w.same(source, w.add(w.b, w.vmPod("vm/1"), zoned("10.0.0.8-10.0.0.9/24")))) // another part of one subnet
-		w.stop(w.add(w.b, w.vmPod("vm/1"), zoned("10.0.0.1-10.0.0.9/24", "10.9.0.1-10.9.0.9/24")))
-		w.stop(source)
-		w.add(w.b, w.vmPod("vm/2"), zoned("10.9.0.1-10.9.0.9/24"))
+		sc := newScene(t)
+		source := sc.add(sc.a, sc.vmPod("vm/1"), guest(one, ifName))
+		sc.wantAddError(ErrNotKept, sc.b, sc.vmPod("vm/1"), zoned("10.9.0.1-10.9.0.9/24"))
+		sc.wantLeasesAfter(0, 1)
+		sc.stop(sc.wantSameAddresses(source, sc.add(sc.b, sc.vmPod("vm/1"), zoned("10.0.0.8-10.0.0.9/24")))) // another part of one subnet
+		sc.stop(sc.add(sc.b, sc.vmPod("vm/1"), zoned("10.0.0.1-10.0.0.9/24", "10.9.0.1-10.9.0.9/24")))
+		sc.stop(source)
+		sc.add(sc.b, sc.vmPod("vm/2"), zoned("10.9.0.1-10.9.0.9/24"))
 	}
 }
 
 func TestMigrationAfterRenumberingIsReported(t *testing.T) {
-	w := newScene(t)
-	w.add(w.a, w.vmPod("vm/1"), guest(sticky(one), lan))
-	target := w.add(w.b, w.vmPod("vm/1"), guest(sticky(sparse), lan))
+	sc := newScene(t)
+	sc.add(sc.a, sc.vmPod("vm/1"), guest(sticky(one), lan))
+	target := sc.add(sc.b, sc.vmPod("vm/1"), guest(sticky(sparse), lan))
 	var err error
-	w.spawn(func() { err = w.b.agent.CheckTarget(t.Context(), target.Pod, target.requests, target.results) })
-	w.run(time.Second)
+	sc.spawn(func() { err = sc.b.agent.CheckTarget(t.Context(), target.Pod, target.requests, target.results) })
+	sc.run(time.Second)
 	if !errors.Is(err, ErrNotKept) {
 		t.Errorf("got %v, want %v", err, ErrNotKept)
 	}
@@ -136,10 +136,10 @@ func TestMigrationThatChangesInterfaces(t *testing.T) {
 		"a range added":  {[]ipam.Request{guest(sticky(single), lan)}, []ipam.Request{guest(sticky(dual), lan)}, []int{0, -1}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newScene(t)
-			source := w.add(w.a, w.vmPod("vm/1"), tt.source...)
+			sc := newScene(t)
+			source := sc.add(sc.a, sc.vmPod("vm/1"), tt.source...)
 			var kept []int
-			for _, addr := range w.add(w.b, w.vmPod("vm/1"), tt.target...).addrs {
+			for _, addr := range sc.add(sc.b, sc.vmPod("vm/1"), tt.target...).addrs {
 				kept = append(kept, slices.Index(source.addrs, addr))
 			}
 			if !slices.Equal(kept, tt.kept) {
@@ -150,57 +150,57 @@ func TestMigrationThatChangesInterfaces(t *testing.T) {
 }
 
 func TestStickyAddressesBelongToTheVM(t *testing.T) {
-	w := newScene(t)
-	w.startOperator()
+	sc := newScene(t)
+	sc.startOperator()
 	requests := []ipam.Request{guest(sticky(sparse), lan), guest(sticky(sparse), wan)}
-	first := w.add(w.a, w.vmPod("vm/1"), requests...)
-	target := w.same(first, w.add(w.b, w.vmPod("vm/1"), requests...))
-	w.stop(first)
-	w.stop(target)
-	w.leasesAfter(time.Hour, 2)
-	second := w.same(first, w.add(w.a, w.vmPod("vm/2"), requests...))
-	if owners := w.mem.claims["ns/vm."+lan].OwnerReferences; len(owners) != 1 || owners[0].Kind != vmKind || owners[0].UID != "vm" {
+	first := sc.add(sc.a, sc.vmPod("vm/1"), requests...)
+	target := sc.wantSameAddresses(first, sc.add(sc.b, sc.vmPod("vm/1"), requests...))
+	sc.stop(first)
+	sc.stop(target)
+	sc.wantLeasesAfter(time.Hour, 2)
+	second := sc.wantSameAddresses(first, sc.add(sc.a, sc.vmPod("vm/2"), requests...))
+	if owners := sc.mem.claims["ns/vm."+lan].OwnerReferences; len(owners) != 1 || owners[0].Kind != vmKind || owners[0].UID != "vm" {
 		t.Errorf("got the owners %v, want the VM", owners)
 	}
-	w.deleteLeases()
-	w.leasesAfter(time.Second, 2)
-	if w.lease(first.addrs[0]).Spec.Claim == nil {
+	sc.deleteLeases()
+	sc.wantLeasesAfter(time.Second, 2)
+	if sc.lease(first.addrs[0]).Spec.Claim == nil {
 		t.Error("want the lost lease recreated with its claim")
 	}
-	w.stop(second)
+	sc.stop(second)
 
-	w.addWants(ErrClaim, w.a, w.vmPod("recreated/1"), requests...)
-	clear(w.mem.claims) // by the garbage collector
-	w.add(w.a, w.vmPod("recreated/1"), requests...)
-	w.leasesAfter(2*time.Minute, 2)
+	sc.wantAddError(ErrClaim, sc.a, sc.vmPod("recreated/1"), requests...)
+	clear(sc.mem.claims) // by the garbage collector
+	sc.add(sc.a, sc.vmPod("recreated/1"), requests...)
+	sc.wantLeasesAfter(2*time.Minute, 2)
 }
 
 func TestVMIWithoutVMGetsNoClaim(t *testing.T) {
-	w := newScene(t)
-	w.stop(w.add(w.a, w.vmPod("alone"), guest(sticky(sparse), lan)))
-	w.leasesAfter(0, 0)
+	sc := newScene(t)
+	sc.stop(sc.add(sc.a, sc.vmPod("alone"), guest(sticky(sparse), lan)))
+	sc.wantLeasesAfter(0, 0)
 }
 
 func TestMigrationKeepsAddressOfDeletedClaim(t *testing.T) {
-	w := newScene(t)
+	sc := newScene(t)
 	r := guest(sticky(sparse), lan)
-	w.startOperator()
-	source := w.add(w.a, w.vmPod("vm/1"), r)
-	clear(w.mem.claims)
-	target := w.same(source, w.add(w.b, w.vmPod("vm/1"), r))
-	w.stop(source)
-	w.stop(target)
-	w.leasesAfter(2*time.Minute, 0)
+	sc.startOperator()
+	source := sc.add(sc.a, sc.vmPod("vm/1"), r)
+	clear(sc.mem.claims)
+	target := sc.wantSameAddresses(source, sc.add(sc.b, sc.vmPod("vm/1"), r))
+	sc.stop(source)
+	sc.stop(target)
+	sc.wantLeasesAfter(2*time.Minute, 0)
 }
 
 func TestTwoInterfacesFindTheirClaimsFromExtensions(t *testing.T) {
-	w := newScene(t)
-	w.extensionsClaim("vm.lan")
-	first := w.add(w.a, w.vmPod("vm/1"), guest(withClaim(sparse, "vm.lan"), lan))
-	w.stop(first)
-	w.extensionsClaim("vm.wan")
-	second := w.add(w.b, w.vmPod("vm/2"), guest(sticky(sparse), wan), guest(sticky(sparse), lan))
-	if names := slices.Sorted(maps.Keys(w.mem.claims)); second.addrs[1] != first.addrs[0] || len(names) != 2 {
+	sc := newScene(t)
+	sc.extensionsClaim("vm.lan")
+	first := sc.add(sc.a, sc.vmPod("vm/1"), guest(withClaim(sparse, "vm.lan"), lan))
+	sc.stop(first)
+	sc.extensionsClaim("vm.wan")
+	second := sc.add(sc.b, sc.vmPod("vm/2"), guest(sticky(sparse), wan), guest(sticky(sparse), lan))
+	if names := slices.Sorted(maps.Keys(sc.mem.claims)); second.addrs[1] != first.addrs[0] || len(names) != 2 {
 		t.Errorf("got %s and the claims %s, want %s on lan and no new claim", second.addrs, names, first.addrs)
 	}
 }
@@ -212,58 +212,58 @@ func TestClaimFromExtensionsFollowsItsInterface(t *testing.T) {
 		"address in use":  onNetwork(request("10.1.0.1-10.1.0.2/16"), "new", "red"),
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newScene(t)
-			w.extensionsClaim("vm.lan")
-			old := w.add(w.a, w.vmPod("vm/1"), guest(withClaim(lowest(sparse), "vm.lan"), lan))
-			w.mem.put(Object("red", "ns/new", old.addrs[0], Holder{Node: w.a.name + "x"}), true)
+			sc := newScene(t)
+			sc.extensionsClaim("vm.lan")
+			old := sc.add(sc.a, sc.vmPod("vm/1"), guest(withClaim(lowest(sparse), "vm.lan"), lan))
+			sc.mem.put(Object("red", "ns/new", old.addrs[0], Holder{Node: sc.a.name + "x"}), true)
 			r := guest(withClaim(next, "vm.lan"), lan)
-			moved := w.add(w.b, w.vmPod("vm/1"), r)
-			if got := w.mem.claims["ns/vm.lan"].Addresses(); !slices.Equal(got, []netip.Addr{moved.addrs[0], old.addrs[0]}) {
+			moved := sc.add(sc.b, sc.vmPod("vm/1"), r)
+			if got := sc.mem.claims["ns/vm.lan"].Addresses(); !slices.Equal(got, []netip.Addr{moved.addrs[0], old.addrs[0]}) {
 				t.Errorf("the claim has %s, want the new address and then the old", got)
 			}
-			w.stop(old)
-			w.stop(moved)
-			w.same(moved, w.add(w.a, w.vmPod("vm/2"), r))
+			sc.stop(old)
+			sc.stop(moved)
+			sc.wantSameAddresses(moved, sc.add(sc.a, sc.vmPod("vm/2"), r))
 		})
 	}
 }
 
 func TestNewInterfaceLeavesTheClaimThatTheGuestUses(t *testing.T) {
-	w := newScene(t)
+	sc := newScene(t)
 	r := sticky(sparse)
-	first := w.add(w.a, w.vmPod("vm/1"), guest(r, lan))
-	w.stop(first)
-	source := w.same(first, w.add(w.a, w.vmPod("vm/2"), guest(r, wan))) // inherits the claim of lan
-	if got := w.add(w.b, w.vmPod("vm/2"), guest(r, wan), guest(r, lan)).addrs; got[0] != source.addrs[0] || len(w.mem.claims) != 2 {
-		t.Errorf("got %s and %d claims, want %s first and 2", got, len(w.mem.claims), source.addrs)
+	first := sc.add(sc.a, sc.vmPod("vm/1"), guest(r, lan))
+	sc.stop(first)
+	source := sc.wantSameAddresses(first, sc.add(sc.a, sc.vmPod("vm/2"), guest(r, wan))) // inherits the claim of lan
+	if got := sc.add(sc.b, sc.vmPod("vm/2"), guest(r, wan), guest(r, lan)).addrs; got[0] != source.addrs[0] || len(sc.mem.claims) != 2 {
+		t.Errorf("got %s and %d claims, want %s first and 2", got, len(sc.mem.claims), source.addrs)
 	}
 }
 
 func TestMigrationKeepsExcludedStickyAddress(t *testing.T) {
-	w := newScene(t)
+	sc := newScene(t)
 	smaller := guest(sticky(request("10.0.0.2-10.0.0.2/24")), lan)
-	source := w.add(w.a, w.vmPod("vm/1"), guest(sticky(one), lan))
-	target := w.same(source, w.add(w.b, w.vmPod("vm/1"), smaller))
-	w.stop(source)
-	w.stop(target)
-	w.gets("10.0.0.2", w.a, w.vmPod("vm/2"), smaller)
+	source := sc.add(sc.a, sc.vmPod("vm/1"), guest(sticky(one), lan))
+	target := sc.wantSameAddresses(source, sc.add(sc.b, sc.vmPod("vm/1"), smaller))
+	sc.stop(source)
+	sc.stop(target)
+	sc.gets("10.0.0.2", sc.a, sc.vmPod("vm/2"), smaller)
 }
 
 func TestVMThatRunsDuringUpgrade(t *testing.T) {
 	for _, r := range []ipam.Request{guest(dual, lan), guest(sticky(dual), lan)} {
-		w := newScene(t)
+		sc := newScene(t)
 		old := r
 		old.VM = false
-		source := w.add(w.a, w.vmPod("vm/1"), old)
-		w.addWants(ErrInUse, w.b, w.vmPod("vm/1"), r)
-		w.a.stopAgent()
+		source := sc.add(sc.a, sc.vmPod("vm/1"), old)
+		sc.wantAddError(ErrInUse, sc.b, sc.vmPod("vm/1"), r)
+		sc.a.stopAgent()
 		source.requests[0].VM = true // the new agent knows which pods are launchers
-		w.inject("update", crashBefore, 1)
-		w.startAgent(w.a)
-		w.run(time.Minute)
-		target := w.same(source, w.add(w.b, w.vmPod("vm/1"), r))
-		w.stop(source)
-		w.stop(target)
-		w.leasesAfter(0, 0)
+		sc.inject("update", crashBefore, 1)
+		sc.startAgent(sc.a)
+		sc.run(time.Minute)
+		target := sc.wantSameAddresses(source, sc.add(sc.b, sc.vmPod("vm/1"), r))
+		sc.stop(source)
+		sc.stop(target)
+		sc.wantLeasesAfter(0, 0)
 	}
 }
