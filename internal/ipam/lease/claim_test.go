@@ -14,14 +14,6 @@ import (
 	"github.com/weftnet/weft/internal/ipam"
 )
 
-func (sc scene) wantSameAddresses(first, second *sandbox) *sandbox {
-	sc.t.Helper()
-	if len(first.addrs) == 0 || !slices.Equal(first.addrs, second.addrs) {
-		sc.t.Fatalf("addresses %v and %v (errors %v, %v), want the same", first.addrs, second.addrs, first.err, second.err)
-	}
-	return second
-}
-
 func TestVMRestart(t *testing.T) {
 	sc := newScene(t)
 	r := withClaim(sparse, "vm")

@@ -15,15 +15,6 @@ import (
 // settle waits until every agent has seen an edit and gives out addresses again.
 func (sc scene) settle() { sc.run(watchLag + editDelay) }
 
-func (sc scene) gets(want string, n *simNode, pod Reference, r ipam.Request) *sandbox {
-	sc.t.Helper()
-	s := sc.add(n, pod, r)
-	if s.addrs[0].String() != want {
-		sc.t.Fatalf("pod %s has %s, want %s", pod, s.addrs, want)
-	}
-	return s
-}
-
 func TestRunningPodsFollowNetworkName(t *testing.T) {
 	sc := newScene(t)
 	r := lowest(sparse)

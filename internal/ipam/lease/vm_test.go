@@ -4,12 +4,10 @@
 package lease
 
 import (
-	"context"
 	"errors"
 	"maps"
 	"net/netip"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -22,29 +20,6 @@ import (
 // The pod's names for the VM's interfaces lan and wan.
 const lan, wan = "pod094a367b026", "pod611f9708e31"
 
-func (s simStore) Launchers(ctx context.Context, _ string, vmi types.UID) ([]Pod, error) {
-	return send(ctx, s, "list pods", func() (pods []Pod, _ error) {
-		for _, box := range s.w.sandboxes {
-			if p := s.w.pods[box.Pod.Name]; p.Controller.UID == vmi {
-				p.Node = box.node.name
-				pods = append(pods, p)
-			}
-		}
-		return pods, nil
-	})
-}
-
-// VM takes the VM's UID from that of the VMI, which is VM/RUN.
-func (s simStore) VM(ctx context.Context, _ string, vmi metav1.OwnerReference) (metav1.OwnerReference, error) {
-	return send(ctx, s, "get vmi", func() (metav1.OwnerReference, error) {
-		uid, _, ok := strings.Cut(string(vmi.UID), "/")
-		if !ok {
-			return metav1.OwnerReference{}, ErrMissing
-		}
-		return metav1.OwnerReference{Kind: vmKind, Name: vmi.Name, UID: types.UID(uid)}, nil
-	})
-}
-
 // vmPod returns a new launcher pod of a VMI named vm.
 func (w *world) vmPod(vmi string) Reference {
 	return w.newPod("", metav1.OwnerReference{Kind: vmiKind, Name: "vm", UID: types.UID(vmi)})
@@ -56,25 +31,12 @@ func guest(r ipam.Request, ifName string) ipam.Request {
 	return r
 }
 
-func onNetwork(r ipam.Request, name, space string) ipam.Request {
-	r.Network = "ns/" + name
-	r.CNIName = name
-	r.Space = space
-	return r
-}
-
 // extensionsClaim creates a claim as ipam-extensions does.
 func (w *world) extensionsClaim(name string) {
 	w.newClaim(name)
 	c := w.mem.claims["ns/"+name].OwnedBy(metav1.OwnerReference{Kind: vmKind, Name: "vm", UID: "vm"})
 	c.Finalizers = []string{"kubevirt.io/persistent-ipam"}
 	w.mem.claims["ns/"+name] = c
-}
-
-func (sc scene) stop(s *sandbox) {
-	sc.del(s)
-	sc.deletePod(s.Pod)
-	sc.run(time.Second)
 }
 
 func TestLaunchersOfOneVMIShareAddressesWithoutClaim(t *testing.T) {
