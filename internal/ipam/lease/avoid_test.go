@@ -17,10 +17,14 @@ func avoidOnlyAddr(context.Context, string, ipam.Range) (ipam.Set, error) {
 func TestAddressOfANodeIsNotPickedButCanBeNamed(t *testing.T) {
 	sc := newScene(t)
 	sc.a.agent.cfg.Avoid = avoidOnlyAddr
-	sc.gets("10.0.0.2", sc.a, sc.barePod(), lowest(pair))
+	sc.wantAddress("10.0.0.2", sc.add(sc.a, sc.barePod(), lowest(pair)))
 	sc.wantAddError(ErrFull, sc.a, sc.barePod(), pair)
-	sc.stop(sc.gets("10.0.0.1", sc.a, sc.replica("web-0"), sticky(asking(pair, onlyAddr))))
-	sc.gets("10.0.0.1", sc.a, sc.replica("web-0"), sticky(pair))
+
+	s := sc.add(sc.a, sc.replica("web-0"), sticky(asking(pair, onlyAddr)))
+	sc.wantAddress("10.0.0.1", s)
+	sc.stop(s)
+
+	sc.wantAddress("10.0.0.1", sc.add(sc.a, sc.replica("web-0"), sticky(pair)))
 }
 
 func TestUnneededAddressOfANodeIsNotWanted(t *testing.T) {
@@ -41,6 +45,6 @@ func TestSpareAddressOutsideTheRangeIsNotPicked(t *testing.T) {
 	sc.a.agent.cfg.Spare = func(context.Context) (ipam.Set, error) {
 		return request("10.0.0.1-10.0.0.9/24").Ranges[0].Usable, nil
 	}
-	sc.gets("10.0.0.1", sc.a, sc.barePod(), lowest(one))
+	sc.wantAddress("10.0.0.1", sc.add(sc.a, sc.barePod(), lowest(one)))
 	sc.wantAddError(ErrFull, sc.a, sc.barePod(), one)
 }

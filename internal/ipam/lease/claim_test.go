@@ -36,9 +36,13 @@ func TestVMMigration(t *testing.T) {
 	sc.startOperator()
 	sc.newClaim("vm")
 	source := sc.add(sc.a, sc.launcher("vmi"), r)
-	failed := sc.wantSameAddresses(source, sc.add(sc.b, sc.launcher("vmi"), r))
+	failed := sc.add(sc.b, sc.launcher("vmi"), r)
+	sc.wantSameAddresses(source, failed)
+
 	sc.deletePod(failed.Pod) // its node is slow to clean up
-	target := sc.wantSameAddresses(source, sc.add(sc.nodes[2], sc.launcher("vmi"), r))
+	target := sc.add(sc.nodes[2], sc.launcher("vmi"), r)
+	sc.wantSameAddresses(source, target)
+
 	sc.del(failed)
 	sc.del(source)
 	sc.wantLeasesAfter(time.Minute, 2)

@@ -108,13 +108,21 @@ func TestForeignLeasesAreBounded(t *testing.T) {
 func TestClaimKeepsOnlyAnAddressThatItsPodHasHad(t *testing.T) {
 	sc := newScene(t)
 	r := sticky(lowest(sparse))
-	first := sc.gets("10.1.0.1", sc.a, sc.replica("web-0"), r)
+	first := sc.add(sc.a, sc.replica("web-0"), r)
+	sc.wantAddress("10.1.0.1", first)
+
 	if err := sc.decline(first); err != nil {
 		t.Fatal(err)
 	}
 	sc.stop(first)
-	sc.stop(sc.gets("10.1.0.2", sc.b, sc.replica("web-0"), r))
-	later := sc.gets("10.1.0.2", sc.a, sc.replica("web-0"), r)
+
+	s := sc.add(sc.b, sc.replica("web-0"), r)
+	sc.wantAddress("10.1.0.2", s)
+	sc.stop(s)
+
+	later := sc.add(sc.a, sc.replica("web-0"), r)
+	sc.wantAddress("10.1.0.2", later)
+
 	if err := sc.decline(later); err == nil || !strings.Contains(err.Error(), "IPAMClaim ns/web-0.net1 keeps 10.1.0.2") {
 		t.Errorf("got %v, want the claim to keep its address", err)
 	}

@@ -18,14 +18,16 @@ func (sc scene) settle() { sc.run(watchLag + editDelay) }
 func TestRunningPodsFollowNetworkName(t *testing.T) {
 	sc := newScene(t)
 	r := lowest(sparse)
-	old := sc.gets("10.1.0.1", sc.a, sc.barePod(), r)
+	old := sc.add(sc.a, sc.barePod(), r)
+	sc.wantAddress("10.1.0.1", old)
+
 	sc.rename("red")
 	sc.settle()
 	// Another NAD in the new space knows nothing of the old one.
 	neighbour := r
 	neighbour.Network = "other/net"
 	neighbour.Space = "red"
-	sc.gets("10.1.0.2", sc.b, sc.barePod(), neighbour)
+	sc.wantAddress("10.1.0.2", sc.add(sc.b, sc.barePod(), neighbour))
 	sc.del(old)
 	sc.wantLeasesAfter(time.Second, 1)
 }
@@ -33,12 +35,14 @@ func TestRunningPodsFollowNetworkName(t *testing.T) {
 func TestNetworkNameChangesWhileAgentsAreDown(t *testing.T) {
 	sc := newScene(t)
 	r := lowest(sparse)
-	old := sc.gets("10.1.0.1", sc.a, sc.barePod(), r)
+	old := sc.add(sc.a, sc.barePod(), r)
+	sc.wantAddress("10.1.0.1", old)
+
 	sc.a.stopAgent()
 	sc.b.stopAgent()
 	sc.rename("red")
 	sc.startAgent(sc.b)
-	sc.gets("10.1.0.2", sc.b, sc.barePod(), r)
+	sc.wantAddress("10.1.0.2", sc.add(sc.b, sc.barePod(), r))
 	sc.wantAddError(ErrInUse, sc.b, sc.barePod(), asking(r, old.addrs[0]))
 
 	// A separate segment may use the address, which is the purpose of network_name.
@@ -46,7 +50,7 @@ func TestNetworkNameChangesWhileAgentsAreDown(t *testing.T) {
 	separate.Network = "ns/separate"
 	separate.Space = "blue"
 	sc.sandboxes = sc.sandboxes[1:]
-	sc.gets("10.1.0.1", sc.b, sc.barePod(), separate)
+	sc.wantAddress("10.1.0.1", sc.add(sc.b, sc.barePod(), separate))
 }
 
 // twin adds the NAD other/net, with the same range, and puts both on the given segments.
@@ -66,11 +70,15 @@ func (sc scene) twin(space, segment string) ipam.Request {
 func TestTwoNADsOfOneSegmentGetNetworkName(t *testing.T) {
 	sc := newScene(t)
 	r := lowest(sparse)
-	sc.stop(sc.gets("10.1.0.1", sc.a, sc.replica("web-0"), sticky(r)))
-	sc.gets("10.1.0.2", sc.a, sc.barePod(), r)
+
+	s := sc.add(sc.a, sc.replica("web-0"), sticky(r))
+	sc.wantAddress("10.1.0.1", s)
+	sc.stop(s)
+
+	sc.wantAddress("10.1.0.2", sc.add(sc.a, sc.barePod(), r))
 	twin := sc.twin("red", "br1") // it never had a lease without the name
-	sc.gets("10.1.0.3", sc.b, sc.barePod(), twin)
-	sc.gets("10.1.0.4", sc.a, sc.barePod(), r)
+	sc.wantAddress("10.1.0.3", sc.add(sc.b, sc.barePod(), twin))
+	sc.wantAddress("10.1.0.4", sc.add(sc.a, sc.barePod(), r))
 	for range 10 { // the world fails the test on a duplicate
 		first := sc.startAdd(sc.a, sc.barePod(), r)
 		second := sc.startAdd(sc.b, sc.barePod(), twin)
@@ -92,9 +100,9 @@ func TestSeparateSegmentsReuseASubnet(t *testing.T) {
 		sc := newScene(t)
 		sc.rename(c.space)
 		sc.run(2 * memoryTime)
-		sc.gets("10.1.0.1", sc.a, sc.barePod(), lowest(sparse))
+		sc.wantAddress("10.1.0.1", sc.add(sc.a, sc.barePod(), lowest(sparse)))
 		sc.sandboxes[0].addrs = nil // the world has one segment
-		sc.gets("10.1.0.1", sc.b, sc.barePod(), sc.twin("red", c.segment))
+		sc.wantAddress("10.1.0.1", sc.add(sc.b, sc.barePod(), sc.twin("red", c.segment)))
 	}
 }
 
@@ -134,13 +142,13 @@ func TestSwitchFromHostLocal(t *testing.T) {
 	sc.edit(func(n *Network) { n.Type = ipam.Type })
 	sc.run(watchLag)
 	sc.hostLocalPod(sc.b, sc.barePod()) // planned before the edit
-	sc.gets("10.1.0.3", sc.nodes[2], sc.barePod(), r)
+	sc.wantAddress("10.1.0.3", sc.add(sc.nodes[2], sc.barePod(), r))
 	sc.del(first)
 	sc.run(time.Minute)
-	sc.gets("10.1.0.4", sc.a, sc.barePod(), r)
+	sc.wantAddress("10.1.0.4", sc.add(sc.a, sc.barePod(), r))
 	sc.del(twin)
 	sc.run(time.Minute)
-	sc.gets("10.1.0.1", sc.a, sc.barePod(), r)
+	sc.wantAddress("10.1.0.1", sc.add(sc.a, sc.barePod(), r))
 	if len(sc.conflicts) > 0 {
 		t.Errorf("conflicts %v, want none", sc.conflicts)
 	}
@@ -155,7 +163,7 @@ func TestStartingAgentAvoidsItsPodsAddresses(t *testing.T) {
 	sc.edit(func(n *Network) { n.Type = ipam.Type })
 	sc.inject("list", loseRequest, 3)
 	sc.startAgent(sc.a)
-	sc.gets("10.1.0.2", sc.a, sc.barePod(), lowest(sparse))
+	sc.wantAddress("10.1.0.2", sc.add(sc.a, sc.barePod(), lowest(sparse)))
 }
 
 func TestAddressesOfEveryPodGetNoLease(t *testing.T) {
@@ -173,11 +181,13 @@ func TestAddressesOfEveryPodGetNoLease(t *testing.T) {
 func TestNodeNeverPicksAddressThatItHolds(t *testing.T) {
 	sc := newScene(t)
 	r := lowest(sparse)
-	first := sc.gets("10.1.0.1", sc.a, sc.barePod(), r)
+	first := sc.add(sc.a, sc.barePod(), r)
+	sc.wantAddress("10.1.0.1", first)
+
 	sc.add(sc.a, sc.barePod(), request("fd00::1-fd00::9/64"))
 	sc.run(time.Minute)
 	clear(sc.mem.leases)
-	sc.gets("10.1.0.2", sc.a, sc.barePod(), r)
+	sc.wantAddress("10.1.0.2", sc.add(sc.a, sc.barePod(), r))
 	sc.wantAddError(ErrInUse, sc.a, sc.barePod(), asking(r, first.addrs[0]))
 	sc.wantLeasesAfter(2*time.Second, 3) // although no watch has shown the loss
 }

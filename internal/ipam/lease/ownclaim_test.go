@@ -61,7 +61,7 @@ func TestRenamedNetworkPrefersTheClaimWithAnAddress(t *testing.T) {
 	empty := sc.mem.claims["ns/"+name]
 	empty.Spec = ClaimSpec{Network: "new", Interface: "net1"}
 	sc.mem.claims["ns/"+name] = empty
-	sc.gets("10.0.0.1", sc.b, sc.replica("web-0"), sticky(onNetwork(one, "new", "")))
+	sc.wantAddress("10.0.0.1", sc.add(sc.b, sc.replica("web-0"), sticky(onNetwork(one, "new", ""))))
 }
 
 func TestReferencedClaimFollowsARenamedNetwork(t *testing.T) {

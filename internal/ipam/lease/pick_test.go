@@ -183,7 +183,7 @@ func TestFullRangeIsSearchedAgainAfterAnOutage(t *testing.T) {
 	delete(sc.mem.leases, Name("", onlyAddr))
 	sc.reconnect(sc.a)
 	sc.run(minFullTime)
-	sc.gets("10.0.0.1", sc.a, sc.barePod(), r)
+	sc.wantAddress("10.0.0.1", sc.add(sc.a, sc.barePod(), r))
 	if n := sc.injected[injection{"watch", noFault}]; n > 0 {
 		t.Errorf("%d watches from a revision before the outage, want none", n)
 	}

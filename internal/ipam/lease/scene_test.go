@@ -4,10 +4,12 @@
 package lease
 
 import (
+	"context"
 	"errors"
-	"slices"
 	"testing"
 	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/ipam"
 )
@@ -47,15 +49,30 @@ func (sc scene) wait(s *sandbox) *sandbox {
 	return s
 }
 
+// add runs a pod's ADD on a node, which must succeed.
 func (sc scene) add(n *simNode, pod Reference, requests ...ipam.Request) *sandbox {
 	sc.t.Helper()
 	return sc.wantAddError(nil, n, pod, requests...)
 }
 
+// stop deletes a pod, and gives its agent the time to release the addresses.
 func (sc scene) stop(s *sandbox) {
 	sc.del(s)
 	sc.deletePod(s.Pod)
 	sc.run(time.Second)
+}
+
+// call runs f, which may send requests, in simulated time.
+func (sc scene) call(f func(context.Context) error) (err error) {
+	done := false
+	sc.spawn(func() {
+		err = f(sc.t.Context())
+		done = true
+	})
+	for !done {
+		sc.run(latency)
+	}
+	return err
 }
 
 // inject makes the next n requests of a kind fail.
@@ -76,6 +93,7 @@ func (sc scene) occupy(r ipam.Request, n uint64) {
 	}
 }
 
+// wantAddError runs a pod's ADD on a node, and checks its error. want may be nil.
 func (sc scene) wantAddError(want error, n *simNode, pod Reference, requests ...ipam.Request) *sandbox {
 	sc.t.Helper()
 	s := sc.wait(sc.startAdd(n, pod, requests...))
@@ -85,6 +103,7 @@ func (sc scene) wantAddError(want error, n *simNode, pod Reference, requests ...
 	return s
 }
 
+// wantLeasesAfter lets time pass, and then checks the number of leases.
 func (sc scene) wantLeasesAfter(d time.Duration, want int) {
 	sc.t.Helper()
 	sc.run(d)
@@ -103,19 +122,14 @@ func (sc scene) wantRequests(what string, least, most int) {
 	sc.requests = 0
 }
 
-func (sc scene) wantSameAddresses(first, second *sandbox) *sandbox {
+// wantAddress checks the first address of a sandbox.
+func (sc scene) wantAddress(want string, s *sandbox) {
 	sc.t.Helper()
-	if len(first.addrs) == 0 || !slices.Equal(first.addrs, second.addrs) {
-		sc.t.Fatalf("addresses %v and %v (errors %v, %v), want the same", first.addrs, second.addrs, first.err, second.err)
-	}
-	return second
+	require.Equal(sc.t, want, s.addrs[0].String(), "address of pod %s", s.Pod)
 }
 
-func (sc scene) gets(want string, n *simNode, pod Reference, r ipam.Request) *sandbox {
+func (sc scene) wantSameAddresses(first, second *sandbox) {
 	sc.t.Helper()
-	s := sc.add(n, pod, r)
-	if s.addrs[0].String() != want {
-		sc.t.Fatalf("pod %s has %s, want %s", pod, s.addrs, want)
-	}
-	return s
+	require.NotEmpty(sc.t, first.addrs, "addresses of pod %s (error: %v)", first.Pod, first.err)
+	require.Equal(sc.t, first.addrs, second.addrs, "addresses of pod %s (error: %v)", second.Pod, second.err)
 }

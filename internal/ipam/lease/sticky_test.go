@@ -126,7 +126,11 @@ func TestStickyAddressFollowsTheConfiguration(t *testing.T) {
 			{"10.1.0.1-10.1.0.9/24", "10.1.0.1", 7}, // two edits are reverted at once
 		} {
 			pod, r := start(sc, sticky(lowest(request(step.usable))))
-			sc.stop(sc.gets(step.want, sc.a, pod, r))
+
+			s := sc.add(sc.a, pod, r)
+			sc.wantAddress(step.want, s)
+			sc.stop(s)
+
 			if len(sc.replaced) != step.events || len(sc.mem.claims) != 1 {
 				t.Errorf("%s in %s: %d claims and the events %q, want 1 and %d", kind, step.usable, len(sc.mem.claims), sc.replaced, step.events)
 			}

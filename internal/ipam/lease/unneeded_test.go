@@ -64,7 +64,7 @@ func TestPodAsksForOneUnneededAddress(t *testing.T) {
 				t.Fatalf("%d leases are wanted, want 1", len(wanted))
 			}
 			sc.freeWanted()
-			sc.gets(wanted[0].Spec.Address, sc.b, pod, tt.request)
+			sc.wantAddress(wanted[0].Spec.Address, sc.add(sc.b, pod, tt.request))
 			if n := len(sc.wanted()); n > 0 {
 				t.Errorf("%d more leases are wanted, want none", n)
 			}
@@ -88,7 +88,7 @@ func TestUnneededAddressIsNotWantedWithoutNeed(t *testing.T) {
 	sc := newScene(t)
 	sc.idleClaims()
 	sc.markUnneeded()
-	sc.gets("10.0.0.3", sc.b, sc.barePod(), request("10.0.0.1-10.0.0.3/24"))
+	sc.wantAddress("10.0.0.3", sc.add(sc.b, sc.barePod(), request("10.0.0.1-10.0.0.3/24")))
 	sc.wantAddError(ErrFull, sc.b, sc.barePod(), request("10.0.0.3-10.0.0.3/24"))
 	sc.add(sc.b, sc.replica("web-0"), sticky(pair))
 	if n := len(sc.wanted()); n > 0 {
@@ -99,9 +99,16 @@ func TestUnneededAddressIsNotWantedWithoutNeed(t *testing.T) {
 func TestPodKeepsAnAddressOfItsOwnChoice(t *testing.T) {
 	sc := newScene(t)
 	r := sticky(lowest(pair))
-	sc.stop(sc.gets("10.0.0.1", sc.a, sc.replica("web-0"), r))
-	sc.stop(sc.gets("10.0.0.2", sc.a, sc.replica("web-0"), asking(r, onlyAddr.Next())))
-	sc.gets("10.0.0.2", sc.a, sc.replica("web-0"), r)
+
+	s := sc.add(sc.a, sc.replica("web-0"), r)
+	sc.wantAddress("10.0.0.1", s)
+	sc.stop(s)
+
+	s = sc.add(sc.a, sc.replica("web-0"), asking(r, onlyAddr.Next()))
+	sc.wantAddress("10.0.0.2", s)
+	sc.stop(s)
+
+	sc.wantAddress("10.0.0.2", sc.add(sc.a, sc.replica("web-0"), r))
 }
 
 func TestEarlierAddressThatAnotherPodHasIsNotAwaited(t *testing.T) {
@@ -111,7 +118,7 @@ func TestEarlierAddressThatAnotherPodHasIsNotAwaited(t *testing.T) {
 	delete(sc.mem.leases, Name("", onlyAddr))
 	clear(sc.delivered)
 	sc.add(sc.b, sc.barePod(), one)
-	sc.gets("10.0.0.2", sc.a, sc.replica("web-0"), sticky(pair))
+	sc.wantAddress("10.0.0.2", sc.add(sc.a, sc.replica("web-0"), sticky(pair)))
 }
 
 func TestPodThatMovesToAnotherZoneRemembersItsAddress(t *testing.T) {
@@ -122,11 +129,15 @@ func TestPodThatMovesToAnotherZoneRemembersItsAddress(t *testing.T) {
 	network.Ranges = slices.Concat(zoneA.Ranges, zoneB.Ranges)
 	sc.b.agent.SetNetwork(network)
 	sc.stop(sc.add(sc.a, sc.replica("web-0"), zoneA))
-	sc.stop(sc.gets("10.0.1.1", sc.b, sc.replica("web-0"), zoneB))
+
+	s := sc.add(sc.b, sc.replica("web-0"), zoneB)
+	sc.wantAddress("10.0.1.1", s)
+	sc.stop(s)
+
 	if got := Earlier(sc.lease(netip.MustParseAddr("10.0.1.1"))); !slices.Equal(got, []netip.Addr{onlyAddr}) || len(sc.replaced) != 1 {
 		t.Errorf("the new address stands in for %s, with the events %q; want 10.0.0.1, and one event", got, sc.replaced)
 	}
-	sc.gets("10.0.0.1", sc.a, sc.replica("web-0"), zoneA) // the operator has not freed it yet
+	sc.wantAddress("10.0.0.1", sc.add(sc.a, sc.replica("web-0"), zoneA)) // the operator has not freed it yet
 }
 
 func TestUnneededAddressOfAnotherSpaceIsNotWanted(t *testing.T) {

@@ -4,13 +4,13 @@
 package lease
 
 import (
-	"errors"
-	"maps"
+	"context"
 	"net/netip"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -20,11 +20,20 @@ import (
 // The pod's names for the VM's interfaces lan and wan.
 const lan, wan = "pod094a367b026", "pod611f9708e31"
 
-// vmPod returns a new launcher pod of a VMI named vm.
+// vmPod returns a new launcher pod of a VMI named vm. vmi is its UID: "vm/1" and "vm/2" are two runs of one
+// VirtualMachine, and a UID without a slash has none. A second pod with the same vmi is a migration's target.
 func (w *world) vmPod(vmi string) Reference {
 	return w.newPod("", metav1.OwnerReference{Kind: vmiKind, Name: "vm", UID: types.UID(vmi)})
 }
 
+// zoned returns the request for lan on a network that gives the pod's node these ranges.
+func zoned(ranges ...string) ipam.Request {
+	r := guest(request(ranges...), lan)
+	r.ByNode = true
+	return r
+}
+
+// guest returns r as the request for an interface of a VM.
 func guest(r ipam.Request, ifName string) ipam.Request {
 	r.VM = true
 	r.Interface = ifName
@@ -39,74 +48,95 @@ func (w *world) extensionsClaim(name string) {
 	w.mem.claims["ns/"+name] = c
 }
 
+func (sc scene) checkTarget(s *sandbox) error {
+	return sc.call(func(ctx context.Context) error { return s.node.agent.CheckTarget(ctx, s.Pod, s.requests, s.results) })
+}
+
 func TestLaunchersOfOneVMIShareAddressesWithoutClaim(t *testing.T) {
 	sc := newScene(t)
 	requests := []ipam.Request{guest(dual, lan), guest(dual, wan)}
 	source := sc.add(sc.a, sc.vmPod("vm/1"), requests...)
-	sc.stop(sc.wantSameAddresses(source, sc.add(sc.b, sc.vmPod("vm/1"), requests...))) // a failed migration
-	target := sc.wantSameAddresses(source, sc.add(sc.b, sc.vmPod("vm/1"), requests...))
+
+	failedTarget := sc.add(sc.b, sc.vmPod("vm/1"), requests...)
+	sc.wantSameAddresses(source, failedTarget)
+	sc.stop(failedTarget)
+
+	target := sc.add(sc.b, sc.vmPod("vm/1"), requests...)
+	sc.wantSameAddresses(source, target)
+
 	sc.stop(source)
 	sc.wantLeasesAfter(time.Hour, 4)
-	sc.wantAddError(ErrInUse, sc.a, sc.vmPod("other/1"), guest(asking(single, source.addrs[0]), lan))
+	sameAddress := guest(asking(single, source.addrs[0]), lan)
+	sc.wantAddError(ErrInUse, sc.a, sc.vmPod("other/1"), sameAddress)
+
 	sc.stop(target)
 	sc.wantLeasesAfter(0, 0)
-	if len(sc.mem.claims) > 0 {
-		t.Errorf("got the claims %v, want none", sc.mem.claims)
-	}
+	assert.Empty(t, sc.mem.claims)
 }
 
 func TestMigrationToAnotherZoneIsRefused(t *testing.T) {
-	zoned := func(ranges ...string) ipam.Request {
-		r := guest(request(ranges...), lan)
-		r.ByNode = true
-		return r
-	}
-	for _, ifName := range []string{lan, "net1"} {
-		sc := newScene(t)
-		source := sc.add(sc.a, sc.vmPod("vm/1"), guest(one, ifName))
-		sc.wantAddError(ErrNotKept, sc.b, sc.vmPod("vm/1"), zoned("10.9.0.1-10.9.0.9/24"))
-		sc.wantLeasesAfter(0, 1)
-		sc.stop(sc.wantSameAddresses(source, sc.add(sc.b, sc.vmPod("vm/1"), zoned("10.0.0.8-10.0.0.9/24")))) // another part of one subnet
-		sc.stop(sc.add(sc.b, sc.vmPod("vm/1"), zoned("10.0.0.1-10.0.0.9/24", "10.9.0.1-10.9.0.9/24")))
-		sc.stop(source)
-		sc.add(sc.b, sc.vmPod("vm/2"), zoned("10.9.0.1-10.9.0.9/24"))
+	otherSubnet := zoned("10.9.0.1-10.9.0.9/24")
+	restOfSubnet := zoned("10.0.0.8-10.0.0.9/24")
+	bothSubnets := zoned("10.0.0.1-10.0.0.9/24", "10.9.0.1-10.9.0.9/24")
+
+	for name, ifName := range map[string]string{"hashed name": lan, "ordinal name": "net1"} {
+		t.Run(name, func(t *testing.T) {
+			sc := newScene(t)
+			source := sc.add(sc.a, sc.vmPod("vm/1"), guest(one, ifName))
+
+			sc.wantAddError(ErrNotKept, sc.b, sc.vmPod("vm/1"), otherSubnet)
+			sc.wantLeasesAfter(0, 1)
+
+			target := sc.add(sc.b, sc.vmPod("vm/1"), restOfSubnet)
+			sc.wantSameAddresses(source, target)
+			sc.stop(target)
+
+			target = sc.add(sc.b, sc.vmPod("vm/1"), bothSubnets)
+			sc.wantAddress("10.0.0.1", target)
+			sc.stop(target)
+
+			sc.stop(source)
+			restarted := sc.add(sc.b, sc.vmPod("vm/2"), otherSubnet)
+			assert.NotEqual(t, source.addrs, restarted.addrs)
+		})
 	}
 }
 
 func TestMigrationAfterRenumberingIsReported(t *testing.T) {
 	sc := newScene(t)
 	sc.add(sc.a, sc.vmPod("vm/1"), guest(sticky(one), lan))
+
 	target := sc.add(sc.b, sc.vmPod("vm/1"), guest(sticky(sparse), lan))
-	var err error
-	sc.spawn(func() { err = sc.b.agent.CheckTarget(t.Context(), target.Pod, target.requests, target.results) })
-	sc.run(time.Second)
-	if !errors.Is(err, ErrNotKept) {
-		t.Errorf("got %v, want %v", err, ErrNotKept)
-	}
+
+	assert.ErrorIs(t, sc.checkTarget(target), ErrNotKept)
 }
 
 func TestMigrationThatChangesInterfaces(t *testing.T) {
+	type requests = []ipam.Request
+	const fresh = -1
+
 	for name, tt := range map[string]struct {
-		source, target []ipam.Request
-		kept           []int // the source's index of each address of the target, or -1
+		source, target requests
+		kept           []int // the source's index of each address of the target
 	}{
-		"ordinal names":  {[]ipam.Request{guest(sparse, "net1"), guest(sparse, "net2")}, []ipam.Request{guest(sparse, lan), guest(sparse, wan)}, []int{0, 1}},
-		"one more":       {[]ipam.Request{guest(sparse, wan)}, []ipam.Request{guest(sparse, lan), guest(sparse, wan)}, []int{-1, 0}},
-		"another subnet": {[]ipam.Request{guest(sparse, lan)}, []ipam.Request{guest(onNetwork(single, "new", ""), lan)}, []int{-1}},
-		"another NAD":    {[]ipam.Request{guest(sparse, lan)}, []ipam.Request{guest(onNetwork(sparse, "new", ""), lan)}, []int{0}},
-		"smaller range":  {[]ipam.Request{guest(sparse, lan)}, []ipam.Request{guest(request("10.1.0.1-10.1.0.1/16"), lan)}, []int{0}},
-		"a range added":  {[]ipam.Request{guest(sticky(single), lan)}, []ipam.Request{guest(sticky(dual), lan)}, []int{0, -1}},
+		"ordinal names":  {requests{guest(sparse, "net1"), guest(sparse, "net2")}, requests{guest(sparse, lan), guest(sparse, wan)}, []int{0, 1}},
+		"one more":       {requests{guest(sparse, wan)}, requests{guest(sparse, lan), guest(sparse, wan)}, []int{fresh, 0}},
+		"another subnet": {requests{guest(sparse, lan)}, requests{guest(onNetwork(single, "new", ""), lan)}, []int{fresh}},
+		"another NAD":    {requests{guest(sparse, lan)}, requests{guest(onNetwork(sparse, "new", ""), lan)}, []int{0}},
+		"smaller range":  {requests{guest(sparse, lan)}, requests{guest(request("10.1.0.1-10.1.0.1/16"), lan)}, []int{0}},
+		"a range added":  {requests{guest(sticky(single), lan)}, requests{guest(sticky(dual), lan)}, []int{0, fresh}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			sc := newScene(t)
 			source := sc.add(sc.a, sc.vmPod("vm/1"), tt.source...)
+
+			target := sc.add(sc.b, sc.vmPod("vm/1"), tt.target...)
+
 			var kept []int
-			for _, addr := range sc.add(sc.b, sc.vmPod("vm/1"), tt.target...).addrs {
+			for _, addr := range target.addrs {
 				kept = append(kept, slices.Index(source.addrs, addr))
 			}
-			if !slices.Equal(kept, tt.kept) {
-				t.Errorf("got the source's addresses %v, want %v", kept, tt.kept)
-			}
+			assert.Equal(t, tt.kept, kept)
 		})
 	}
 }
@@ -116,30 +146,36 @@ func TestStickyAddressesBelongToTheVM(t *testing.T) {
 	sc.startOperator()
 	requests := []ipam.Request{guest(sticky(sparse), lan), guest(sticky(sparse), wan)}
 	first := sc.add(sc.a, sc.vmPod("vm/1"), requests...)
-	target := sc.wantSameAddresses(first, sc.add(sc.b, sc.vmPod("vm/1"), requests...))
+
+	migrated := sc.add(sc.b, sc.vmPod("vm/1"), requests...)
+	sc.wantSameAddresses(first, migrated)
+
 	sc.stop(first)
-	sc.stop(target)
+	sc.stop(migrated)
 	sc.wantLeasesAfter(time.Hour, 2)
-	second := sc.wantSameAddresses(first, sc.add(sc.a, sc.vmPod("vm/2"), requests...))
-	if owners := sc.mem.claims["ns/vm."+lan].OwnerReferences; len(owners) != 1 || owners[0].Kind != vmKind || owners[0].UID != "vm" {
-		t.Errorf("got the owners %v, want the VM", owners)
-	}
+
+	restarted := sc.add(sc.a, sc.vmPod("vm/2"), requests...)
+	sc.wantSameAddresses(first, restarted)
+	assert.Equal(t, []metav1.OwnerReference{{Kind: vmKind, Name: "vm", UID: "vm"}}, sc.mem.claims["ns/vm."+lan].OwnerReferences)
+
 	sc.deleteLeases()
 	sc.wantLeasesAfter(time.Second, 2)
-	if sc.lease(first.addrs[0]).Spec.Claim == nil {
-		t.Error("want the lost lease recreated with its claim")
-	}
-	sc.stop(second)
+	assert.NotNil(t, sc.lease(first.addrs[0]).Spec.Claim, "claim of the recreated lease")
 
+	// A new VM with the same name waits until the garbage collector has deleted the claims.
+	sc.stop(restarted)
 	sc.wantAddError(ErrClaim, sc.a, sc.vmPod("recreated/1"), requests...)
-	clear(sc.mem.claims) // by the garbage collector
+	clear(sc.mem.claims)
 	sc.add(sc.a, sc.vmPod("recreated/1"), requests...)
 	sc.wantLeasesAfter(2*time.Minute, 2)
 }
 
 func TestVMIWithoutVMGetsNoClaim(t *testing.T) {
 	sc := newScene(t)
-	sc.stop(sc.add(sc.a, sc.vmPod("alone"), guest(sticky(sparse), lan)))
+	s := sc.add(sc.a, sc.vmPod("alone"), guest(sticky(sparse), lan))
+
+	sc.stop(s)
+
 	sc.wantLeasesAfter(0, 0)
 }
 
@@ -148,8 +184,11 @@ func TestMigrationKeepsAddressOfDeletedClaim(t *testing.T) {
 	r := guest(sticky(sparse), lan)
 	sc.startOperator()
 	source := sc.add(sc.a, sc.vmPod("vm/1"), r)
+
 	clear(sc.mem.claims)
-	target := sc.wantSameAddresses(source, sc.add(sc.b, sc.vmPod("vm/1"), r))
+	target := sc.add(sc.b, sc.vmPod("vm/1"), r)
+	sc.wantSameAddresses(source, target)
+
 	sc.stop(source)
 	sc.stop(target)
 	sc.wantLeasesAfter(2*time.Minute, 0)
@@ -160,11 +199,12 @@ func TestTwoInterfacesFindTheirClaimsFromExtensions(t *testing.T) {
 	sc.extensionsClaim("vm.lan")
 	first := sc.add(sc.a, sc.vmPod("vm/1"), guest(withClaim(sparse, "vm.lan"), lan))
 	sc.stop(first)
+
 	sc.extensionsClaim("vm.wan")
 	second := sc.add(sc.b, sc.vmPod("vm/2"), guest(sticky(sparse), wan), guest(sticky(sparse), lan))
-	if names := slices.Sorted(maps.Keys(sc.mem.claims)); second.addrs[1] != first.addrs[0] || len(names) != 2 {
-		t.Errorf("got %s and the claims %s, want %s on lan and no new claim", second.addrs, names, first.addrs)
-	}
+
+	assert.Equal(t, first.addrs[0], second.addrs[1], "address of lan")
+	assert.Len(t, sc.mem.claims, 2)
 }
 
 func TestClaimFromExtensionsFollowsItsInterface(t *testing.T) {
@@ -178,14 +218,15 @@ func TestClaimFromExtensionsFollowsItsInterface(t *testing.T) {
 			sc.extensionsClaim("vm.lan")
 			old := sc.add(sc.a, sc.vmPod("vm/1"), guest(withClaim(lowest(sparse), "vm.lan"), lan))
 			sc.mem.put(Object("red", "ns/new", old.addrs[0], Holder{Node: sc.a.name + "x"}), true)
+
 			r := guest(withClaim(next, "vm.lan"), lan)
 			moved := sc.add(sc.b, sc.vmPod("vm/1"), r)
-			if got := sc.mem.claims["ns/vm.lan"].Addresses(); !slices.Equal(got, []netip.Addr{moved.addrs[0], old.addrs[0]}) {
-				t.Errorf("the claim has %s, want the new address and then the old", got)
-			}
+			assert.Equal(t, []netip.Addr{moved.addrs[0], old.addrs[0]}, sc.mem.claims["ns/vm.lan"].Addresses())
+
 			sc.stop(old)
 			sc.stop(moved)
-			sc.wantSameAddresses(moved, sc.add(sc.a, sc.vmPod("vm/2"), r))
+			restarted := sc.add(sc.a, sc.vmPod("vm/2"), r)
+			sc.wantSameAddresses(moved, restarted)
 		})
 	}
 }
@@ -195,37 +236,50 @@ func TestNewInterfaceLeavesTheClaimThatTheGuestUses(t *testing.T) {
 	r := sticky(sparse)
 	first := sc.add(sc.a, sc.vmPod("vm/1"), guest(r, lan))
 	sc.stop(first)
-	source := sc.wantSameAddresses(first, sc.add(sc.a, sc.vmPod("vm/2"), guest(r, wan))) // inherits the claim of lan
-	if got := sc.add(sc.b, sc.vmPod("vm/2"), guest(r, wan), guest(r, lan)).addrs; got[0] != source.addrs[0] || len(sc.mem.claims) != 2 {
-		t.Errorf("got %s and %d claims, want %s first and 2", got, len(sc.mem.claims), source.addrs)
-	}
+	source := sc.add(sc.a, sc.vmPod("vm/2"), guest(r, wan)) // inherits the claim of lan
+	sc.wantSameAddresses(first, source)
+
+	target := sc.add(sc.b, sc.vmPod("vm/2"), guest(r, wan), guest(r, lan))
+
+	assert.Equal(t, source.addrs[0], target.addrs[0], "address of wan")
+	assert.Len(t, sc.mem.claims, 2)
 }
 
 func TestMigrationKeepsExcludedStickyAddress(t *testing.T) {
 	sc := newScene(t)
 	smaller := guest(sticky(request("10.0.0.2-10.0.0.2/24")), lan)
 	source := sc.add(sc.a, sc.vmPod("vm/1"), guest(sticky(one), lan))
-	target := sc.wantSameAddresses(source, sc.add(sc.b, sc.vmPod("vm/1"), smaller))
+
+	target := sc.add(sc.b, sc.vmPod("vm/1"), smaller)
+	sc.wantSameAddresses(source, target)
+
 	sc.stop(source)
 	sc.stop(target)
-	sc.gets("10.0.0.2", sc.a, sc.vmPod("vm/2"), smaller)
+	restarted := sc.add(sc.a, sc.vmPod("vm/2"), smaller)
+	sc.wantAddress("10.0.0.2", restarted)
 }
 
 func TestVMThatRunsDuringUpgrade(t *testing.T) {
-	for _, r := range []ipam.Request{guest(dual, lan), guest(sticky(dual), lan)} {
-		sc := newScene(t)
-		old := r
-		old.VM = false
-		source := sc.add(sc.a, sc.vmPod("vm/1"), old)
-		sc.wantAddError(ErrInUse, sc.b, sc.vmPod("vm/1"), r)
-		sc.a.stopAgent()
-		source.requests[0].VM = true // the new agent knows which pods are launchers
-		sc.inject("update", crashBefore, 1)
-		sc.startAgent(sc.a)
-		sc.run(time.Minute)
-		target := sc.wantSameAddresses(source, sc.add(sc.b, sc.vmPod("vm/1"), r))
-		sc.stop(source)
-		sc.stop(target)
-		sc.wantLeasesAfter(0, 0)
+	for name, r := range map[string]ipam.Request{"plain": guest(dual, lan), "sticky": guest(sticky(dual), lan)} {
+		t.Run(name, func(t *testing.T) {
+			sc := newScene(t)
+			beforeUpgrade := r
+			beforeUpgrade.VM = false
+			source := sc.add(sc.a, sc.vmPod("vm/1"), beforeUpgrade)
+			sc.wantAddError(ErrInUse, sc.b, sc.vmPod("vm/1"), r)
+
+			sc.a.stopAgent()
+			source.requests[0].VM = true // the new agent knows which pods are launchers
+			sc.inject("update", crashBefore, 1)
+			sc.startAgent(sc.a)
+			sc.run(time.Minute)
+
+			target := sc.add(sc.b, sc.vmPod("vm/1"), r)
+			sc.wantSameAddresses(source, target)
+
+			sc.stop(source)
+			sc.stop(target)
+			sc.wantLeasesAfter(0, 0)
+		})
 	}
 }
