@@ -70,12 +70,13 @@ func TestBrokenServer(t *testing.T) {
 			assert.NotErrorIs(t, err, ErrFull, name)
 			assert.Equal(t, tt.attempts, n, name)
 			assert.GreaterOrEqual(t, time.Since(start), tt.waits, name)
-			if ended, err := podEnded(t.Context(), a.cfg.Store, Reference{Namespace: "ns", Name: "p", UID: "u"}); ended || err == nil {
-				t.Errorf("%s: pod ended = %v, %v; want an error", name, ended, err)
-			}
-			if spaces, err := a.cfg.Store.Spaces(t.Context(), r.Network, ""); err == nil {
-				t.Errorf("%s: spaces %q, want an error", name, spaces)
-			}
+
+			ended, err := podEnded(t.Context(), a.cfg.Store, Reference{Namespace: "ns", Name: "p", UID: "u"})
+			assert.Error(t, err, name)
+			assert.False(t, ended, name)
+
+			_, err = a.cfg.Store.Spaces(t.Context(), r.Network, "")
+			assert.Error(t, err, name)
 		})
 	}
 }

@@ -4,11 +4,11 @@
 package lease
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/weftnet/weft/internal/ipam"
@@ -115,11 +115,13 @@ func TestClaimStatus(t *testing.T) {
 				return
 			}
 			c := sc.mem.claims["ns/vm"]
-			if !slices.Contains(s.addrs, onlyAddr) || !slices.Equal(c.Addresses()[:len(s.addrs)], s.addrs) || !slices.Contains(c.Status.IPs, tt.ip) {
-				t.Errorf("the pod has %v and the claim %v", s.addrs, c.Status.IPs)
-			}
-			if kept := parseIP(tt.ip) == onlyAddr; kept == (len(sc.replaced) == 1) {
-				t.Errorf("got the events %q, want one only if %s is replaced", sc.replaced, tt.ip)
+			assert.Contains(t, s.addrs, onlyAddr)
+			assert.Equal(t, s.addrs, c.Addresses()[:len(s.addrs)])
+			assert.Contains(t, c.Status.IPs, tt.ip)
+			if kept := parseIP(tt.ip) == onlyAddr; kept {
+				assert.Empty(t, sc.replaced)
+			} else {
+				assert.Len(t, sc.replaced, 1)
 			}
 		})
 	}

@@ -4,10 +4,12 @@
 package lease
 
 import (
-	"cmp"
 	"net/netip"
 	"testing"
 	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/ipam"
 )
@@ -82,17 +84,15 @@ func TestTwoNADsOfOneSegmentGetNetworkName(t *testing.T) {
 	for range 10 { // the world fails the test on a duplicate
 		first := sc.startAdd(sc.a, sc.barePod(), r)
 		second := sc.startAdd(sc.b, sc.barePod(), twin)
-		if err := cmp.Or(sc.wait(first).err, sc.wait(second).err); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, sc.wait(first).err)
+		require.NoError(t, sc.wait(second).err)
 	}
 	sc.wantLeasesAfter(time.Minute, 24)
 
 	sc.rename("red") // no operator leases the idle claim's address there
 	sc.settle()
-	if got := sc.add(sc.nodes[2], sc.barePod(), twin).addrs[0]; got.String() == "10.1.0.1" {
-		t.Errorf("got %s of the other NAD's claim", got)
-	}
+	late := sc.add(sc.nodes[2], sc.barePod(), twin)
+	assert.NotEqual(t, "10.1.0.1", late.addrs[0].String(), "the other NAD's claim keeps it")
 }
 
 func TestSeparateSegmentsReuseASubnet(t *testing.T) {

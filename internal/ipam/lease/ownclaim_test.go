@@ -4,9 +4,10 @@
 package lease
 
 import (
-	"slices"
 	"testing"
 	"time"
+
+	"github.com/stretchr/testify/assert"
 
 	"github.com/weftnet/weft/internal/ipam"
 )
@@ -41,12 +42,13 @@ func TestOwnClaimDoesNotBlockItsWorkload(t *testing.T) {
 				clear(sc.delivered)
 				sc.wantAddError(ErrFull, sc.b, sc.replica("web-1"), one)
 				pod, r = start(sc, next)
-				if got := sc.add(sc.b, pod, r).addrs; !slices.Contains(got, onlyAddr) || len(sc.replaced) > 0 || len(sc.mem.claims) != 1 {
-					t.Errorf("got %s, the events %q and %d claims; want %s, none and one", got, sc.replaced, len(sc.mem.claims), onlyAddr)
-				}
-				if l := sc.lease(onlyAddr); l.NetworkOf(l.Spec.Holders[0]) != r.Network {
-					t.Errorf("the lease is %+v, want a holder on %s", l.Spec, r.Network)
-				}
+				s := sc.add(sc.b, pod, r)
+
+				assert.Contains(t, s.addrs, onlyAddr)
+				assert.Empty(t, sc.replaced)
+				assert.Len(t, sc.mem.claims, 1)
+				l := sc.lease(onlyAddr)
+				assert.Equal(t, r.Network, l.NetworkOf(l.Spec.Holders[0]))
 			})
 		}
 	}

@@ -5,17 +5,22 @@ package lease
 
 import (
 	"slices"
-	"strings"
 	"testing"
 	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 )
 
 // wantReason checks that the explanation of onlyAddr's lease contains want, or is empty for "".
 func (sc scene) wantReason(want string) {
 	sc.t.Helper()
 	got, err := Reason(sc.t.Context(), sc, sc.lease(onlyAddr))
-	if err != nil || !strings.Contains(got, want) || want == "" && got != "" {
-		sc.t.Errorf("reason %q, %v; want %q", got, err, want)
+	require.NoError(sc.t, err)
+	if want == "" {
+		assert.Empty(sc.t, got)
+	} else {
+		assert.Contains(sc.t, got, want)
 	}
 }
 
