@@ -51,11 +51,11 @@ func TestBrokenServer(t *testing.T) {
 		attempts int32
 		waits    time.Duration
 	}{
-		"no CRD":     {&brokenServer{code: 404, body: "404 page not found"}, 1, 0},
-		"forbidden":  {&brokenServer{code: 403}, 1, 0},
-		"overloaded": {&brokenServer{code: 429, body: `{"kind":"Status","details":{"retryAfterSeconds":2}}`}, writeAttempts, 8 * time.Second},
-		"timeout":    {&brokenServer{code: 504}, writeAttempts, 0},
-		"a proxy":    {&brokenServer{code: 200, body: `{"metadata":{}}`}, writeAttempts, 0},
+		"no CRD":     {&brokenServer{code: http.StatusNotFound, body: "404 page not found"}, 1, 0},
+		"forbidden":  {&brokenServer{code: http.StatusForbidden}, 1, 0},
+		"overloaded": {&brokenServer{code: http.StatusTooManyRequests, body: `{"kind":"Status","details":{"retryAfterSeconds":2}}`}, writeAttempts, 8 * time.Second},
+		"timeout":    {&brokenServer{code: http.StatusGatewayTimeout}, writeAttempts, 0},
+		"a proxy":    {&brokenServer{code: http.StatusOK, body: `{"metadata":{}}`}, writeAttempts, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			a := tt.server.allocator()
@@ -82,7 +82,7 @@ func TestBrokenServer(t *testing.T) {
 }
 
 func TestListBackoff(t *testing.T) {
-	for code, want := range map[int][2]int32{0: {10, 30}, 404: {10, 30}, 403: {10, 30}} {
+	for code, want := range map[int][2]int32{0: {10, 30}, http.StatusNotFound: {10, 30}, http.StatusForbidden: {10, 30}} {
 		synctest.Test(t, func(t *testing.T) {
 			server := &brokenServer{code: code}
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
