@@ -64,7 +64,9 @@ func TestBrokenServer(t *testing.T) {
 			r.Tokens = []string{"t"}
 			a.spaces[r.Network] = &spaceList{loaded: make(chan struct{})}
 			close(a.spaces[r.Network].loaded)
+
 			_, err := a.Allocate(t.Context(), Owner{Record: "r"}, []ipam.Request{r})
+
 			n := tt.server.requests.Load()
 			assert.Error(t, err, name)
 			assert.NotErrorIs(t, err, ErrFull, name)

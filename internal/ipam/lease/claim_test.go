@@ -20,9 +20,11 @@ func TestVMRestart(t *testing.T) {
 	sc.newClaim("vm")
 	first := sc.add(sc.a, sc.launcher("first"), r)
 	sc.wantRequests("first start", 3, 3)
+
 	sc.wantAddError(ErrInUse, sc.b, sc.launcher("second"), r)
 	sc.wantAddError(ErrInUse, sc.b, sc.barePod(), r)
 	sc.wantAddError(ErrInUse, sc.a, first.Pod, r)
+
 	sc.del(first)
 	sc.run(time.Second)
 	sc.requests = 0
@@ -109,11 +111,13 @@ func TestClaimStatus(t *testing.T) {
 			sc := newScene(t)
 			r := withClaim(tt.request, "vm")
 			sc.wantAddError(ErrClaim, sc.a, sc.launcher("vmi"), r)
+
 			sc.newClaim("vm", tt.ip)
 			s := sc.wantAddError(tt.want, sc.a, sc.launcher("vmi"), r)
 			if tt.want != nil {
 				return
 			}
+
 			c := sc.mem.claims["ns/vm"]
 			assert.Contains(t, s.addrs, onlyAddr)
 			assert.Equal(t, s.addrs, c.Addresses()[:len(s.addrs)])

@@ -44,6 +44,7 @@ func TestHealerBacksOffAndStillHeals(t *testing.T) {
 			sc := newScene(t)
 			sc.addPods(100)
 			sc.unprotected()
+
 			sc.refusal = refusal(tt.code)
 			leases, _ := sc.mem.List(t.Context(), "")
 			for _, l := range leases {
@@ -52,6 +53,7 @@ func TestHealerBacksOffAndStillHeals(t *testing.T) {
 				sc.run(3 * time.Second)
 			}
 			sc.wantRequests("five minutes", 2, tt.most)
+
 			sc.refusal = nil
 			tt.recover(sc)
 			sc.wantLeasesAfter(tt.within, 100)

@@ -41,6 +41,7 @@ func TestOwnClaimDoesNotBlockItsWorkload(t *testing.T) {
 				sc.stop(sc.add(sc.a, pod, r))
 				clear(sc.delivered)
 				sc.wantAddError(ErrFull, sc.b, sc.replica("web-1"), one)
+
 				pod, r = start(sc, next)
 				s := sc.add(sc.b, pod, r)
 

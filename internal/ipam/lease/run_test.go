@@ -36,6 +36,7 @@ func TestRun(t *testing.T) {
 				t.Errorf("%d leases and %+v, want %d held", len(leases), got, held)
 			}
 		}
+
 		ctx, stop := context.WithCancel(t.Context())
 		go a.Run(ctx)
 		for i := range 20 {
@@ -53,10 +54,12 @@ func TestRun(t *testing.T) {
 			}()
 		}
 		want(40)
+
 		undone.Store("0", true)
 		undone.Store("1", true)
 		a.Changed("0")
 		want(38)
+
 		stop() // releases record 1, whose change was not reported
 		want(36)
 	})

@@ -35,10 +35,12 @@ func TestRunningWorkloadKeepsItsAddressesWhenStickyIsTurnedOn(t *testing.T) {
 					}
 					before := twice(roomyDual)
 					bare := sc.add(sc.a, sc.barePod(), roomyDual)
+
 					sc.inject(verb, f, 1)
 					sc.turnStickyOn()
 					sc.stop(before)
 					sc.stop(bare)
+
 					sc.wantLeasesAfter(0, 4)
 					sc.wantSameAddresses(before, twice(sticky(roomyDual)))
 				})

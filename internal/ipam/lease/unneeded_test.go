@@ -53,6 +53,7 @@ func TestPodAsksForOneUnneededAddress(t *testing.T) {
 			sc.idleClaims()
 			pod := sc.barePod()
 			sc.wantAddError(tt.blocked, sc.b, pod, tt.request)
+
 			sc.markUnneeded()
 			sc.wantReason("does not need it")
 			sc.run(minFullTime)
@@ -63,6 +64,7 @@ func TestPodAsksForOneUnneededAddress(t *testing.T) {
 			if len(wanted) != 1 {
 				t.Fatalf("%d leases are wanted, want 1", len(wanted))
 			}
+
 			sc.freeWanted()
 			sc.wantAddress(wanted[0].Spec.Address, sc.add(sc.b, pod, tt.request))
 			if n := len(sc.wanted()); n > 0 {

@@ -24,6 +24,7 @@ func TestPools(t *testing.T) {
 	for _, addr := range []string{"10.0.0.6", "fd00::1", "10.0.0.3", "10.0.0.1"} {
 		leases = append(leases, lease.Object("", "", netip.MustParseAddr(addr)))
 	}
+
 	got := pools([]*cache.NAD{
 		nad("dual", `"type":"weft-ipam","range":"10.0.0.0/29","exclude":["10.0.0.3/32"],"ipRanges":[{"range":"fd00::/120"}]`),
 		nad("split", `"type":"weft-ipam","ipRanges":[{"range":"10.0.0.1-10.0.0.3/24"},{"range":"10.0.0.8-10.0.0.9/24"}]`),
@@ -34,6 +35,7 @@ func TestPools(t *testing.T) {
 		nad("invalid", `"type":"weft-ipam","range":"10.0.0.0/33"`),
 		nad("other", `"type":"host-local"`),
 	}, leases)
+
 	want := []metrics.Pool{
 		{Network: "ns/dual", Range: "10.0.0.0/29", Size: 5, Used: 2},
 		{Network: "ns/dual", Range: "fd00::/120", Size: 254, Used: 1},

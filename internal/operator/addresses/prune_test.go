@@ -93,6 +93,7 @@ func newPruneRig(t *testing.T, ipam, ips, owner string) *pruneRig {
 	r := &pruneRig{claimCluster: claimCluster{Memory: lease.NewMemory()}, t: t, ipam: ipam, events: events.NewFakeRecorder(100)}
 	r.pruner = pruner{store: r, pods: r, delay: lease.DefaultReleaseDelay, events: r.events, log: slog.New(slog.DiscardHandler)}
 	r.pruner.nodeLabels = func(node string) map[string]string { return map[string]string{"zone": node} }
+
 	claim := lease.Claim{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "db-0.net1"}, Spec: lease.ClaimSpec{Network: "data", Interface: "net1"}}
 	if owner == "VirtualMachine" {
 		claim.Name = "db.net1"
@@ -100,6 +101,7 @@ func newPruneRig(t *testing.T, ipam, ips, owner string) *pruneRig {
 	if owner != "" {
 		claim = claim.OwnedBy(metav1.OwnerReference{Kind: owner, Name: "db"})
 	}
+
 	for entry := range strings.FieldsSeq(ips) {
 		entry, earlier, _ := strings.Cut(entry, ">")
 		ip := strings.TrimRight(entry, "*+")
@@ -237,8 +239,10 @@ func TestAddressIsReleasedAfterAnHourWithoutNeed(t *testing.T) {
 				r := newPruneRig(t, c.ipam, c.ips, c.owner)
 				r.pod = c.pod
 				all := strings.Join(r.claims[0].Status.IPs, " ")
+
 				r.keeps(time.Hour, all)
 				r.keeps(2*look, c.left)
+
 				raised := r.raised()
 				if released := slices.ContainsFunc(raised, func(e string) bool { return strings.Contains(e, ReasonReleased) }); released != (all != c.left) {
 					t.Errorf("got the events %q, want %s exactly if an address is released", raised, ReasonReleased)
@@ -282,6 +286,7 @@ func TestAddressMovesOnlyIfBothClaimsSaySo(t *testing.T) {
 					ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "db-1.net1", UID: "other", Annotations: map[string]string{"weftnet.github.io/ips": c.otherChoice}},
 					Spec:       lease.ClaimSpec{Network: c.network, Interface: "net1"},
 				})
+
 				r.keeps(look, "10.0.0.1")
 				if got := lease.Unneeded(r.lease("10.0.0.1")); got != c.moves {
 					t.Fatalf("Unneeded is %t, want %t", got, c.moves)
