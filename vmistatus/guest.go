@@ -73,7 +73,7 @@ func isLoopback(base string) bool {
 // onlyLoopback reports whether g has addresses and all of them are loopback.
 func onlyLoopback(g *GuestInterface) bool {
 	for _, s := range g.IPs {
-		if ip, ok := parseIP(s); ok || !ip.IsLoopback() {
+		if ip, _ := parseIP(s); !ip.IsLoopback() {
 			return false
 		}
 	}
