@@ -6,6 +6,8 @@ package vmistatus_test
 import (
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/vmistatus"
 )
 
@@ -42,5 +44,12 @@ func TestSameMAC(t *testing.T) {
 		if _, ok := vmistatus.MACDigits(s); ok {
 			t.Errorf("%q is a MAC", s)
 		}
+	}
+}
+
+func TestMACHasNoSpareSeparator(t *testing.T) {
+	for _, s := range []string{"52:54:00:ab:cd:ef:", "52:54::00:ab:cd:ef"} {
+		_, ok := vmistatus.MACDigits(s)
+		assert.False(t, ok, s)
 	}
 }
