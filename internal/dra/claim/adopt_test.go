@@ -98,7 +98,8 @@ func TestUnprepareUndecodableDevice(t *testing.T) {
 		`{"Manager":"sr-iov","Dev":{"Addr":7}}`:    "cannot unmarshal number",
 	} {
 		r := newRig(t)
-		c, other := preparedByCilium("c1", "p1", data, 0), newClaim("c2", "p2", nil, 0)
+		c := preparedByCilium("c1", "p1", data, 0)
+		other := newClaim("c2", "p2", nil, 0)
 		r.api.add(c, other)
 		r.start(t)
 		if text := r.api.texts(); !strings.Contains(text, "ResourceClaim c1: NotRecovered") || !strings.Contains(text, why) {
@@ -169,7 +170,8 @@ func TestAdoptedClaimsAreNotPolled(t *testing.T) {
 func TestOrphanedClaims(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
-		gone, pod := basicClaim(), newClaim("c2", "p2", map[string]string{"net0": `{"vlan":5}`}, 1)
+		gone := basicClaim()
+		pod := newClaim("c2", "p2", map[string]string{"net0": `{"vlan":5}`}, 1)
 		r.api.add(gone, pod)
 		r.mustPrepare(t, gone, pod)
 		r.api.remove(gone)
@@ -229,7 +231,8 @@ func TestAdoptRetries(t *testing.T) {
 }
 
 func TestAdoptedClaimKeepsCiliumsLogicalPool(t *testing.T) {
-	r, claim := newRig(t), basicClaim()
+	r := newRig(t)
+	claim := basicClaim()
 	claim.Status.Allocation.Devices.Results[0].Pool = node
 	claim.Status.Devices = []resourceapi.AllocatedDeviceStatus{{
 		Driver: driver, Pool: node, Device: vfName(0),

@@ -104,7 +104,8 @@ func TestHalfFreedOnAFullDisk(t *testing.T) {
 		return
 	}
 	w := newTestNode(t, newHost(t))
-	c, next := twoVFs("c1", "p1"), twoVFs("c2", "p2")
+	c := twoVFs("c1", "p1")
+	next := twoVFs("c2", "p2")
 	next.Status.Allocation.Devices.Results = next.Status.Allocation.Devices.Results[1:]
 	w.api.add(c, next)
 	w.mustPrepare(t, c)

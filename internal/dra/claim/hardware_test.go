@@ -57,7 +57,9 @@ func (tn *testNode) claimVFs(count int, parameters string) *resourceapi.Resource
 func TestNothingPassesToTheNextPodWithoutAHandOverRecord(t *testing.T) {
 	for _, name := range []string{deviceName(0), "nic-eth1"} {
 		w := newTestNode(t, equippedHost(t))
-		before, c, ns := w.kernel.Snapshot(), w.claim(name, `{"podIfName":"net1"}`), w.kernel.AddNamespace("/run/netns/s1")
+		before := w.kernel.Snapshot()
+		c := w.claim(name, `{"podIfName":"net1"}`)
+		ns := w.kernel.AddNamespace("/run/netns/s1")
 		w.mustPrepare(t, c)
 		must(t, w.attach(t, ns))
 		w.misuseLink(t, ns)
@@ -82,7 +84,8 @@ func TestRenumberedNICIsFoundByItsPermanentMAC(t *testing.T) {
 	c := w.claim("nic-eth1", `{"podIfName":"net1"}`)
 	w.mustPrepare(t, c)
 	must(t, w.attach(t, w.kernel.AddNamespace("/run/netns/s1")))
-	w.kernel, w.boot = virtioHost(2, 1), "boot-2"
+	w.kernel = virtioHost(2, 1)
+	w.boot = "boot-2"
 	before := w.kernel.Snapshot()
 	w.start(t)
 	expect(t, "host after recovery", before, w.kernel.Snapshot())
@@ -120,7 +123,8 @@ func TestStateOfAnEarlierBootIsNotRestored(t *testing.T) {
 			data.Raw = []byte(strings.Replace(string(data.Raw), journal.BootID(), "earlier", 1))
 		}
 	})
-	w.kernel, w.dir = virtioHost(1, 2), t.TempDir()
+	w.kernel = virtioHost(1, 2)
+	w.dir = t.TempDir()
 	w.kernel.ChangeLink(host(), "eth1", func(l *kernel.Link) { l.MTU = 9000 })
 	before := w.kernel.Snapshot()
 	w.start(t)
@@ -150,7 +154,11 @@ func TestWholePCINICHasTopologyAndRDMA(t *testing.T) {
 	const addr = "0000:81:00.0"
 	m := kerneltest.NewHost()
 	m.AddPF(addr, "eth1", 0)
-	m.ChangeFunction(addr, func(f *pci.Function) { f.PCIeRoot, f.NUMANode, f.RDMA = "pci0000:80", 1, "mlx5_0" })
+	m.ChangeFunction(addr, func(f *pci.Function) {
+		f.PCIeRoot = "pci0000:80"
+		f.NUMANode = 1
+		f.RDMA = "mlx5_0"
+	})
 	m.ChangeLink(host(), "eth1", func(l *kernel.Link) { l.Up = false })
 	m.ExclusiveRDMA()
 	w := newTestNode(t, m)
@@ -182,7 +190,8 @@ func TestCDISpecFollowsAnRDMAMove(t *testing.T) {
 	for n, killed := 0, true; killed; n++ {
 		w := newTestNode(t, equippedHost(t))
 		w.kernel.ExclusiveRDMA()
-		c, ns := w.claim(deviceName(0), ""), w.kernel.AddNamespace("/run/netns/s1")
+		c := w.claim(deviceName(0), "")
+		ns := w.kernel.AddNamespace("/run/netns/s1")
 		w.mustPrepare(t, c)
 		if killed = w.killAt(t, n, func() { _ = w.attach(t, ns) }); killed {
 			must(t, w.attach(t, ns))
@@ -215,7 +224,8 @@ func TestReboundVFNeverChangesItsPool(t *testing.T) {
 					{Name: "vfio", Filter: &v2alpha1.DeviceFilter{Drivers: []string{"vfio-pci"}}},
 				}).Pools["vfio"]))
 			}
-			c, bound := w.claimVFs(2, `{"driver":"vfio-pci"}`), make(chan struct{})
+			c := w.claimVFs(2, `{"driver":"vfio-pci"}`)
+			bound := make(chan struct{})
 			w.kernel.Block("Bind "+string(kerneltest.VFAddr(pf, 1)), bound)
 			go func() {
 				wait(time.Second)
@@ -241,7 +251,8 @@ func TestReboundVFNeverChangesItsPool(t *testing.T) {
 func TestSlowBindsRunConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestNode(t, iommuHost(t, 8))
-		before, c := w.kernel.Snapshot(), w.claimVFs(8, `{"driver":"vfio-pci"}`)
+		before := w.kernel.Snapshot()
+		c := w.claimVFs(8, `{"driver":"vfio-pci"}`)
 		w.kernel.OnStep(func(method string) {
 			if method == "Unbind" {
 				wait(2 * time.Second)
@@ -256,7 +267,10 @@ func TestSlowBindsRunConcurrently(t *testing.T) {
 func TestKillDuringConcurrentBindsIsRolledBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestNode(t, iommuHost(t, 3))
-		before, c, stuck, dir := w.kernel.Snapshot(), w.claimVFs(3, `{"driver":"vfio-pci","vlan":5}`), make(chan struct{}), t.TempDir()
+		before := w.kernel.Snapshot()
+		c := w.claimVFs(3, `{"driver":"vfio-pci","vlan":5}`)
+		stuck := make(chan struct{})
+		dir := t.TempDir()
 		w.kernel.Block("Bind "+string(vf0), stuck)
 		go func() { // the other two are bound, and the agent changes nothing more
 			wait(time.Second)

@@ -165,7 +165,8 @@ func TestLinkThatCannotReturnIsReportedOnceAndRetried(t *testing.T) {
 
 func TestStoppingSandboxDoesNotGetItsLinkBack(t *testing.T) {
 	w := newTestNode(t, newHost(t))
-	c, ns := w.claimVFs(2, `{}`), w.kernel.AddNamespace("/run/netns/s1")
+	c := w.claimVFs(2, `{}`)
+	ns := w.kernel.AddNamespace("/run/netns/s1")
 	w.mustPrepare(t, c)
 	must(t, w.attach(t, ns))
 	w.kernel.Fail("Move ens1f0v0", syscall.EIO)
@@ -180,7 +181,8 @@ func TestKillAtEveryStepOfAVFsReturn(t *testing.T) {
 		for n, killed := 0, true; killed; n++ {
 			w := newTestNode(t, newHost(t))
 			ns := w.kernel.AddNamespace("/run/netns/s1")
-			idle, c := w.kernel.Snapshot(), w.claim(deviceName(0), addressed)
+			idle := w.kernel.Snapshot()
+			c := w.claim(deviceName(0), addressed)
 			w.mustPrepare(t, c)
 			must(t, w.attach(t, ns))
 			running := w.kernel.Snapshot()

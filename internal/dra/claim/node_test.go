@@ -314,7 +314,8 @@ func TestRandomNodeOperations(t *testing.T) {
 				n.kernel.RenamePF(nodePF, rapid.SampledFrom([]string{"ens1f0", "enp3s0"}).Draw(rt, "name"))
 			},
 			"flap": func(rt *rapid.T) { // the PF has no link for a while
-				gone, times := fmt.Errorf("%s: %w", injected, kernel.ErrNoLink), rapid.IntRange(1, 4).Draw(rt, "times")
+				gone := fmt.Errorf("%s: %w", injected, kernel.ErrNoLink)
+				times := rapid.IntRange(1, 4).Draw(rt, "times")
 				n.kernel.Fail("VF", gone, times)
 				n.kernel.Fail("SetVF", gone, times)
 			},

@@ -110,7 +110,8 @@ func TestPrepareAsSpecified(t *testing.T) {
 	if len(devices) != 2 || !equal(devices[0], foreign) {
 		t.Fatalf("status.devices: %+v", devices)
 	}
-	got, data := devices[1], devices[1].Data
+	got := devices[1]
+	data := devices[1].Data
 	got.Data = nil
 	if diff := cmp.Diff(resourceapi.AllocatedDeviceStatus{
 		Driver: driver, Pool: "n1/sriov-pool", Device: vfName(0),
@@ -132,7 +133,8 @@ func TestPrepareAsSpecified(t *testing.T) {
 	assert.EqualValues(t, 1001, rows[0].Config.VLAN)
 
 	// A repeated call changes nothing.
-	calls, writes := r.hw.count("setup")+r.hw.count("inspect"), r.api.writes
+	calls := r.hw.count("setup") + r.hw.count("inspect")
+	writes := r.api.writes
 	r.mustPrepare(t, claim)
 	if now := r.hw.count("setup") + r.hw.count("inspect"); now != calls || r.api.writes != writes || writes != 1 {
 		t.Errorf("a repeat made %d calls and %d writes", now-calls, r.api.writes-writes)
@@ -186,7 +188,8 @@ func TestPrepareRollsBack(t *testing.T) {
 
 func TestPrepareRefusesADeviceUntilItIsFree(t *testing.T) {
 	r := newRig(t)
-	first, second := basicClaim(), newClaim("c2", "p2", nil, 0)
+	first := basicClaim()
+	second := newClaim("c2", "p2", nil, 0)
 	r.api.add(first, second)
 	r.mustPrepare(t, first)
 	err := r.prepare(t, second)[second.UID].Err
@@ -354,7 +357,10 @@ func TestPrepareWithoutStatus(t *testing.T) {
 
 				go r.Run(t.Context())
 				wait(time.Minute)
-				r.api.set(func() { r.api.err, r.api.hang = nil, false })
+				r.api.set(func() {
+					r.api.err = nil
+					r.api.hang = false
+				})
 				wait(2 * lastPause)
 				synctest.Wait()
 				if len(r.api.devices(claim)) != 1 || r.api.writes != 1 {
@@ -424,7 +430,8 @@ func (r *rig) eight() *resourceapi.ResourceClaim {
 	var found []device.Device
 	var all []int
 	for i := range 8 {
-		found, all = append(found, vf(i)), append(all, i)
+		found = append(found, vf(i))
+		all = append(all, i)
 	}
 	r.rows.OnDevices(device.SRIOV)(found)
 	claim := newClaim("c1", "p1", nil, all...)
@@ -518,7 +525,8 @@ func FuzzReadEntry(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		e := resourceapi.AllocatedDeviceStatus{Device: "d", Data: rawExtension(string(data))}
 		stored, err := readEntry(e)
-		manager, dev := stored.Manager, stored.Dev
+		manager := stored.Manager
+		dev := stored.Dev
 		if err == nil {
 			assert.NotEmpty(t, manager)
 			assert.True(t, json.Valid(dev), "json.Valid(dev)")

@@ -42,7 +42,11 @@ func newRDMANode(t *testing.T) *testNode {
 	t.Helper()
 	m := equippedHost(t)
 	m.AddPF(hca().PCI, "ib0", 0)
-	m.ChangeFunction(hca().PCI, func(f *pci.Function) { f.Class, f.PCIeRoot, f.NUMANode = 0x020700, "pci0000:80", 1 })
+	m.ChangeFunction(hca().PCI, func(f *pci.Function) {
+		f.Class = 0x020700
+		f.PCIeRoot = "pci0000:80"
+		f.NUMANode = 1
+	})
 	m.SetRDMADevices(hca(), pci.RDMAInfo{Name: "mlx5_1", PCI: vf0, LinkLayer: "Ethernet", PortState: pci.PortActive, Verbs: "uverbs1"})
 	return newTestNode(t, m)
 }
@@ -84,7 +88,9 @@ func (tn *testNode) published(shared bool, managers ...string) (map[string]resou
 func TestClaimsShareAnRDMADeviceAndMoveNoLink(t *testing.T) {
 	w := newRDMANode(t)
 	ns := w.kernel.AddNamespace("/run/netns/s1")
-	before, first, second := w.kernel.Snapshot(), w.claimOf(1, hcaName, true), w.claimOf(2, hcaName, true)
+	before := w.kernel.Snapshot()
+	first := w.claimOf(1, hcaName, true)
+	second := w.claimOf(2, hcaName, true)
 	w.mustPrepare(t, first)
 	w.mustPrepare(t, second)
 	must(t, w.attach(t, ns))
@@ -121,7 +127,8 @@ func TestOnlyOneManagerGivesAFunctionToPods(t *testing.T) {
 		}
 		offers(deviceName(0), "sr-iov", "rdma")
 		offers(vfRDMAName, "rdma")
-		holder, other := w.claimOf(1, order[0], false), w.claimOf(2, order[1], false)
+		holder := w.claimOf(1, order[0], false)
+		other := w.claimOf(2, order[1], false)
 		w.mustPrepare(t, holder)
 		offers(order[0], "sr-iov", "rdma")
 		expectText(t, w.prepare(t, other)[other.UID].Err, "still prepared for claim default/c1")
@@ -158,12 +165,15 @@ func TestRDMAHealthAndNodesFollowTheDevice(t *testing.T) {
 			expectText(t, p.ready(), ready)
 			expect(t, "node", "/dev/infiniband/"+node, w.nodesOf(t, p.claimed)[0])
 		}
-		down, other, renumbered := hca(), hca(), hca()
+		down := hca()
+		other := hca()
+		renumbered := hca()
 		down.PortState = "DOWN"
 		change("False the port of RDMA device mlx5_0 is DOWN", "uverbs0", down)
 		other.PCI = "0000:82:00.0"
 		change("False RDMA device "+hcaName+" no longer exists", hcaName+"-is-missing", other)
-		renumbered.Name, renumbered.Verbs = "mlx5_4", "uverbs4"
+		renumbered.Name = "mlx5_4"
+		renumbered.Verbs = "uverbs4"
 		change("True", "uverbs4", other, renumbered)
 	})
 }

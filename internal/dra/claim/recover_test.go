@@ -116,7 +116,8 @@ func TestRestart(t *testing.T) {
 	claim := basicClaim()
 	r.api.add(claim)
 	r.mustPrepare(t, claim)
-	before, setups := r.rows.Allocations(), r.hw.count("setup")
+	before := r.rows.Allocations()
+	setups := r.hw.count("setup")
 	r.start(t)
 	if diff := cmp.Diff(before, r.rows.Allocations()); diff != "" {
 		t.Error(diff)
@@ -236,7 +237,8 @@ func TestRecordDoesNotGrow(t *testing.T) {
 		tried := func(call string) {
 			t.Helper()
 			wait(10 * time.Second)
-			before, calls := size(), r.hw.count(call)
+			before := size()
+			calls := r.hw.count(call)
 			wait(time.Hour)
 			if after, again := size(), r.hw.count(call)-calls; after != before || again < 30 {
 				t.Errorf("%s: record grew by %d bytes from %d in %d calls", call, after-before, before, again)
@@ -271,7 +273,8 @@ func TestRecordDoesNotGrow(t *testing.T) {
 // If a power loss drops an "undone" phase, the newer claim keeps the device.
 func TestPowerLossBetweenTwoClaims(t *testing.T) {
 	r := newRig(t)
-	first, second := basicClaim(), newClaim("c2", "p2", map[string]string{"net0": `{"vlan":9}`}, 0)
+	first := basicClaim()
+	second := newClaim("c2", "p2", map[string]string{"net0": `{"vlan":9}`}, 0)
 	r.api.add(first, second)
 	r.mustPrepare(t, first)
 	path := filepath.Join(r.dir, "devices", "uid-c1.jsonl")
@@ -304,7 +307,8 @@ func TestCorruptRecord(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)
-			bad, good := basicClaim(), newClaim("c2", "p2", nil, 1)
+			bad := basicClaim()
+			good := newClaim("c2", "p2", nil, 1)
 			r.api.add(bad, good)
 			r.mustPrepare(t, bad, good)
 			path := filepath.Join(r.dir, "devices", "uid-c1.jsonl")

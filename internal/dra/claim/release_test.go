@@ -45,7 +45,8 @@ func TestUnprepareReturnsLinksOfClaimThatIsBeingSetUpAgain(t *testing.T) {
 
 func TestDeviceWhoseRollbackFailsGoesToNoOtherClaim(t *testing.T) {
 	r := newRig(t)
-	first, other := basicClaim(), newClaim("c2", "p2", nil, 0)
+	first := basicClaim()
+	other := newClaim("c2", "p2", nil, 0)
 	r.api.add(first, other)
 	r.hw.fault["free "+vfName(0)] = errors.New("PF is down")
 	const afterSetup = 2

@@ -22,7 +22,8 @@ import (
 func TestResettingVFIsMissingFromItsPF(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestNode(t, newHost(t))
-		before, c := w.kernel.Snapshot(), w.claim(deviceName(0), `{"vlan":5}`)
+		before := w.kernel.Snapshot()
+		c := w.claim(deviceName(0), `{"vlan":5}`)
 		reset := func() {
 			w.kernel.Fail("VF", fs.ErrNotExist, 3)
 			w.kernel.Fail("SetVF", fs.ErrNotExist, 3)
@@ -57,7 +58,8 @@ func TestLinkClaimFollowsVFIOClaim(t *testing.T) {
 			must(t, <-done)
 			must(t, err)
 
-			w.kernel, w.boot = equippedHost(t), "boot-2"
+			w.kernel = equippedHost(t)
+			w.boot = "boot-2"
 			w.start(t)
 			must(t, w.Ready("uid-p1")) // the record must not expect vfio-pci
 		})
@@ -69,7 +71,8 @@ func TestVFBoundToVFIOAfterReboot(t *testing.T) {
 	w := newTestNode(t, equippedHost(t))
 	c := w.claim(deviceName(0), `{"vlan":5}`)
 	w.mustPrepare(t, c)
-	w.kernel, w.boot = equippedHost(t), "boot-2"
+	w.kernel = equippedHost(t)
+	w.boot = "boot-2"
 	must(t, w.kernel.Rebind(vf0, "vfio-pci"))
 	w.start(t)
 	expectText(t, w.Ready("uid-p1"), "no longer bound to igbvf")
@@ -100,11 +103,13 @@ func TestKillWhileSettingUpAgain(t *testing.T) {
 				t.Helper()
 				for n, killed := 0, true; killed; n++ {
 					w := newTestNode(t, equippedHost(t))
-					before, c := w.kernel.Snapshot(), w.claim(deviceName(0), parameters)
+					before := w.kernel.Snapshot()
+					c := w.claim(deviceName(0), parameters)
 					w.mustPrepare(t, c)
 					prepared := w.kernel.Snapshot()
 					if cause == "reboot" {
-						w.kernel, w.boot = equippedHost(t), "boot-2"
+						w.kernel = equippedHost(t)
+						w.boot = "boot-2"
 						killed = w.killAt(t, n, func() { w.start(t) })
 					} else {
 						ns := w.kernel.AddNamespace("/run/netns/s1")
@@ -137,7 +142,8 @@ func TestKillWhileRestoringFromStatus(t *testing.T) {
 			t.Helper()
 			for n, killed := 0, true; killed; n++ {
 				w := newTestNode(t, equippedHost(t))
-				before, claim := w.kernel.Snapshot(), w.claim(c.device, c.parameters)
+				before := w.kernel.Snapshot()
+				claim := w.claim(c.device, c.parameters)
 				w.mustPrepare(t, claim)
 				ns := w.kernel.AddNamespace("/run/netns/s1")
 				must(t, w.attach(t, ns))
@@ -164,7 +170,8 @@ func TestEnvironmentOfSeveralVFs(t *testing.T) {
 	c.Annotations = map[string]string{resourceapi.PodResourceClaimAnnotation: "data"}
 	for i, request := range []string{"up-link/fast", "up-link/fast", "down"} {
 		r := &c.Status.Allocation.Devices.Results[i]
-		r.Request, r.Device = request, deviceName(i)
+		r.Request = request
+		r.Device = deviceName(i)
 	}
 	w.api.add(c)
 	env, _ := w.edits(t, c)

@@ -112,7 +112,8 @@ func (h *hardware) RestoreDevice(data json.RawMessage) (device.Device, error) {
 	if d.Addr == "" {
 		return nil, errors.New("Addr is missing")
 	}
-	d.ID, d.Kind = strings.NewReplacer(":", "-", ".", "-").Replace(d.Addr), device.SRIOV
+	d.ID = strings.NewReplacer(":", "-", ".", "-").Replace(d.Addr)
+	d.Kind = device.SRIOV
 	return d, nil
 }
 
@@ -219,7 +220,9 @@ func newCluster() *cluster {
 
 func (cl *cluster) wait(ctx context.Context) error {
 	cl.mu.Lock()
-	hang, latency, err := cl.hang, cl.latency, cl.err
+	hang := cl.hang
+	latency := cl.latency
+	err := cl.err
 	cl.mu.Unlock()
 	if hang {
 		<-ctx.Done()

@@ -34,7 +34,8 @@ func TestReleaseFromVersion1(t *testing.T) {
 			must(t, m.SetVF(pf, 0, kernel.VFChange{VLAN: new(1001), QoS: new(0)}))
 			m.ChangeLink(host(), "ens1f0v0", func(l *kernel.Link) { l.Name = "sriov0" })
 			w := &testNode{rig: &rig{dir: t.TempDir(), boot: "boot-1", api: newCluster()}, kernel: m}
-			vf, link := vfClaim(), dummyClaim("c2", "p1", "1")
+			vf := vfClaim()
+			link := dummyClaim("c2", "p1", "1")
 			if source == "records" {
 				must(t, os.CopyFS(w.dir, os.DirFS("testdata/state/v1")))
 				m.AddLink(host(), kernel.Link{Name: "dummy1", Kind: "dummy", AltNames: []string{"weft-e1bf8472-dummy"}})
@@ -43,7 +44,8 @@ func TestReleaseFromVersion1(t *testing.T) {
 				must(t, err)
 				var entries []resourceapi.AllocatedDeviceStatus
 				must(t, json.Unmarshal(data, &entries))
-				vf.Status.Devices, link.Status.Devices = entries[:1], entries[1:]
+				vf.Status.Devices = entries[:1]
+				link.Status.Devices = entries[1:]
 				mac, err := net.ParseMAC("5e:45:51:19:2a:52")
 				must(t, err)
 				m.AddLink(host(), kernel.Link{Name: "dummy1", Kind: "dummy", MAC: mac})

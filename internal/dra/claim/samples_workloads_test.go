@@ -35,8 +35,10 @@ func TestReleaseWorkloadsFromVersion1(t *testing.T) {
 			if sample == "checked-mac" {
 				m.ChangeFunction(pf, func(f *pci.Function) { f.Driver = "mlx5_core" })
 			}
-			w, ns := newTestNode(t, m), m.AddNamespace("/run/netns/s1")
-			before, claim := m.Snapshot(), w.claim(c.device, c.parameters)
+			w := newTestNode(t, m)
+			ns := m.AddNamespace("/run/netns/s1")
+			before := m.Snapshot()
+			claim := w.claim(c.device, c.parameters)
 			// This brings the host into the recorded state. Only the sample then says how to restore it.
 			w.mustPrepare(t, claim)
 			must(t, w.attach(t, ns))

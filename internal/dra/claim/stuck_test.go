@@ -39,9 +39,11 @@ func TestUnprepareEndsInBoundedTime(t *testing.T) {
 	for _, parameters := range []string{linkParameters, vfioParameters} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newTestNode(t, equippedHost(t))
-			before, c := w.kernel.Snapshot(), w.claim(deviceName(0), parameters)
+			before := w.kernel.Snapshot()
+			c := w.claim(deviceName(0), parameters)
 			w.mustPrepare(t, c)
-			held, closed := w.kernel.AddNamespace("/run/netns/held"), make(chan struct{})
+			held := w.kernel.AddNamespace("/run/netns/held")
+			closed := make(chan struct{})
 			if parameters == vfioParameters {
 				w.kernel.Block("Unbind", closed) // a process has the device open
 			} else {
@@ -128,9 +130,13 @@ func TestNothingPassesToTheNextPod(t *testing.T) {
 			if source == "Cilium's status" { // which does not save the previous VLAN
 				m = newHost(t)
 			}
-			w, before := newTestNode(t, m), m.Snapshot()
+			w := newTestNode(t, m)
+			before := m.Snapshot()
 			c, ns := w.given(t)
-			m.ChangeLink(ns, "sriov0", func(l *kernel.Link) { l.MAC, l.Flags = mac(9), kernel.LinkFlags{Promisc: true, NoARP: true} })
+			m.ChangeLink(ns, "sriov0", func(l *kernel.Link) {
+				l.MAC = mac(9)
+				l.Flags = kernel.LinkFlags{Promisc: true, NoARP: true}
+			})
 			m.DestroyNamespace(ns.Path)
 			if source == "Cilium's status" {
 				c = preparedByCilium("c1", "p1", `{"Manager":"sr-iov","Dev":{"Addr":"0000:03:10.0","KernelIfaceName":"ens1f0v0"},"Config":{"vlan":1001}}`, 0)

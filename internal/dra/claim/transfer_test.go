@@ -85,7 +85,8 @@ func TestPassOn(t *testing.T) {
 
 func TestRecreatedClaimDoesNotPassOnTheOldDevices(t *testing.T) {
 	r := newRig(t)
-	old, recreated := basicClaim(), newClaim("c1", "p2", nil, 1)
+	old := basicClaim()
+	recreated := newClaim("c1", "p2", nil, 1)
 	recreated.UID = "uid-recreated"
 	r.api.add(old)
 	r.mustPrepare(t, old)

@@ -28,7 +28,8 @@ func TestValidatorObjectsToWhatPrepareRefuses(t *testing.T) {
 		for _, text := range test.entries {
 			addConfig(allocated, fromClaim, driver, text)
 			var e validate.Entry
-			e.Opaque.Driver, e.Opaque.Parameters = driver, []byte(text)
+			e.Opaque.Driver = driver
+			e.Opaque.Parameters = []byte(text)
 			written.Config = append(written.Config, e)
 		}
 		_, err := planOf(allocated, viewOf())

@@ -40,7 +40,10 @@ const (
 func equippedHost(t *testing.T) *kerneltest.Host {
 	t.Helper()
 	m := newHost(t)
-	m.ChangeFunction(vf0, func(f *pci.Function) { f.IOMMUGroup, f.RDMA = "7", "mlx5_1" })
+	m.ChangeFunction(vf0, func(f *pci.Function) {
+		f.IOMMUGroup = "7"
+		f.RDMA = "mlx5_1"
+	})
 	must(t, m.SetVF(pf, 0, kernel.VFChange{VLAN: new(77), QinQ: true}))
 	m.AddLink(host(), kernel.Link{Name: "eth1", Kind: "device", Parent: "virtio/virtio1", MAC: mac(1), MinMTU: 128, MaxMTU: 1500})
 	m.ChangeLink(host(), "ens1f0v0", func(l *kernel.Link) { l.MinMTU, l.MaxMTU = 68, 9216 })
@@ -160,7 +163,8 @@ func TestKillAtEveryKernelStep(t *testing.T) {
 					w := newTestNode(t, equippedHost(t))
 					w.kernel.ExclusiveRDMA()
 					ns := w.kernel.AddNamespace("/run/netns/s1")
-					before, claim := w.kernel.Snapshot(), w.claim(c.device, c.parameters)
+					before := w.kernel.Snapshot()
+					claim := w.claim(c.device, c.parameters)
 					for i, call := range []func() error{
 						func() error { return w.prepare(t, claim)[claim.UID].Err },
 						func() error { return w.attach(t, ns) },
@@ -189,7 +193,8 @@ func TestKillAtEveryKernelStep(t *testing.T) {
 func TestAddresses(t *testing.T) {
 	for _, byCNI := range []bool{false, true} {
 		w := newTestNode(t, newHost(t))
-		c, ns := w.claim(deviceName(0), linkParameters), w.kernel.AddNamespace("/run/netns/s1")
+		c := w.claim(deviceName(0), linkParameters)
+		ns := w.kernel.AddNamespace("/run/netns/s1")
 		w.mustPrepare(t, c)
 		if byCNI {
 			w.moveVF(t, host(), ns)
@@ -231,7 +236,8 @@ func TestRejectedBeforeAnyChange(t *testing.T) {
 	} {
 		w := newTestNode(t, equippedHost(t))
 		w.kernel.Fail("CheckSysctl typo", fs.ErrNotExist)
-		claim, calls := w.claim(c.device, c.parameters), w.kernel.Calls()
+		claim := w.claim(c.device, c.parameters)
+		calls := w.kernel.Calls()
 		claim.Status.Allocation.Devices.Results[0].Pool = "n1/" + c.pool
 		addConfig(claim, fromClass, driver, c.class)
 		w.api.add(claim)
@@ -258,8 +264,12 @@ func TestVFIOClaim(t *testing.T) {
 	expect(t, "environment", []string{"PCIDEVICE_NETWORKDRIVER_CILIUM_IO_SRIOV_POOL=0000:03:10.0", "PCIDEVICE_C1_NET0=0000:03:10.0"}, env)
 	expect(t, "nodes", []string{"/dev/vfio/vfio", "/dev/vfio/7", "/dev/vhost-net", "/dev/net/tun"}, nodes)
 
-	w.kernel, w.boot = equippedHost(t), "boot-2"
-	w.kernel.ChangeFunction(vf0, func(f *pci.Function) { f.IOMMUGroup, f.NoIOMMU = "0", true })
+	w.kernel = equippedHost(t)
+	w.boot = "boot-2"
+	w.kernel.ChangeFunction(vf0, func(f *pci.Function) {
+		f.IOMMUGroup = "0"
+		f.NoIOMMU = true
+	})
 	before := w.kernel.Snapshot()
 	w.start(t)
 	expectText(t, w.kernel.Snapshot()["function "+string(vf0)], "vfio-pci")
@@ -277,10 +287,12 @@ func TestVFIOClaim(t *testing.T) {
 func TestPreboundVFIO(t *testing.T) {
 	m := equippedHost(t)
 	must(t, m.Rebind(vf0, "vfio-pci"))
-	w, before := newTestNode(t, m), m.Snapshot()
+	w := newTestNode(t, m)
+	before := m.Snapshot()
 	c := w.claim(deviceName(0), "")
 	w.mustPrepare(t, c)
-	w.kernel, w.boot = equippedHost(t), "boot-2"
+	w.kernel = equippedHost(t)
+	w.boot = "boot-2"
 	w.start(t)
 	expectText(t, w.Ready("uid-p1"), "no longer bound to vfio-pci")
 	must(t, w.kernel.Rebind(vf0, "vfio-pci"))
@@ -350,14 +362,18 @@ func TestPassOnResetsTheDevice(t *testing.T) {
 
 func TestNICTakenBackByTheHost(t *testing.T) {
 	w := newTestNode(t, equippedHost(t))
-	c, ns := w.claim("nic-eth1", ""), w.kernel.AddNamespace("/run/netns/s1")
+	c := w.claim("nic-eth1", "")
+	ns := w.kernel.AddNamespace("/run/netns/s1")
 	w.mustPrepare(t, c)
 	must(t, w.attach(t, ns))
 	link, err := w.kernel.Link(ns, "eth1")
 	must(t, err)
 	_, err = w.kernel.Move(ns, link.Index, host(), "eth1")
 	must(t, err)
-	w.kernel.ChangeLink(host(), "eth1", func(l *kernel.Link) { l.Up, l.Master = true, "br0" })
+	w.kernel.ChangeLink(host(), "eth1", func(l *kernel.Link) {
+		l.Up = true
+		l.Master = "br0"
+	})
 	inUse := w.kernel.Snapshot()
 	for range 2 { // in the running sandbox, then as a new hand-over
 		expectText(t, w.attach(t, ns), "the host is using the NIC")
