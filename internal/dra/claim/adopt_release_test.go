@@ -24,17 +24,17 @@ func TestReleaseWithoutRecordClearsOnlyCiliumsVLAN(t *testing.T) {
 		"an older Weft":                        {pool: node + "/fast", data: `{` + entry + `}`, wantVLAN: 1001},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newTestNode(t, newHost(t))
-			require.NoError(t, w.kernel.SetVF(pf, 0, kernel.VFChange{VLAN: new(1001)}))
+			tn := newTestNode(t, newHost(t))
+			require.NoError(t, tn.kernel.SetVF(pf, 0, kernel.VFChange{VLAN: new(1001)}))
 			claim := preparedByCilium("c1", "p1", tc.data, 0)
 			claim.Status.Allocation.Devices.Results[0].Pool = tc.pool
 			claim.Status.Devices[0].Pool = tc.pool
-			w.api.add(claim)
-			w.api.set(func() { clear(w.api.pods) })
+			tn.api.add(claim)
+			tn.api.set(func() { clear(tn.api.pods) })
 
-			require.NoError(t, w.unprepare(t, claim))
+			require.NoError(t, tn.unprepare(t, claim))
 
-			vf, err := w.kernel.VF(pf, 0)
+			vf, err := tn.kernel.VF(pf, 0)
 			require.NoError(t, err)
 			assert.Equal(t, tc.wantVLAN, vf.VLAN)
 		})

@@ -68,31 +68,31 @@ func TestUnprepareOnAFullDisk(t *testing.T) {
 	}
 	for name, stopReported := range map[string]bool{"sandbox stop reported": true, "not reported": false} {
 		t.Run(name, func(t *testing.T) {
-			w := newTestNode(t, newHost(t))
-			before := w.kernel.Snapshot()
+			tn := newTestNode(t, newHost(t))
+			before := tn.kernel.Snapshot()
 			c := twoVFs("c1", "p1")
-			w.api.add(c)
-			w.mustPrepare(t, c)
-			w.kernel.AddNamespace("/run/netns/s1")
-			if given, err := w.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-p1", ID: "s1", Namespace: "/run/netns/s1"}); err != nil || len(given) != 2 {
+			tn.api.add(c)
+			tn.mustPrepare(t, c)
+			tn.kernel.AddNamespace("/run/netns/s1")
+			if given, err := tn.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-p1", ID: "s1", Namespace: "/run/netns/s1"}); err != nil || len(given) != 2 {
 				t.Fatal(given, err)
 			}
 			done := fullDisk(t)
 			if stopReported {
-				if err := w.handover.Detach(t.Context(), "s1"); err != nil {
+				if err := tn.handover.Detach(t.Context(), "s1"); err != nil {
 					t.Error(err)
 				}
 			}
-			if err := w.unprepare(t, c); err != nil {
+			if err := tn.unprepare(t, c); err != nil {
 				t.Error(err)
 			}
 			done()
-			w.kernel.DestroyNamespace("/run/netns/s1")
-			if d := cmp.Diff(before, w.kernel.Snapshot()); d != "" {
+			tn.kernel.DestroyNamespace("/run/netns/s1")
+			if d := cmp.Diff(before, tn.kernel.Snapshot()); d != "" {
 				t.Errorf("the host (-before +after):\n%s", d)
 			}
-			if keys, err := w.records.Keys(); err != nil || len(keys) > 0 || len(w.rows.Allocations()) > 0 {
-				t.Errorf("records %v, %v, rows %v", keys, err, w.rows.Allocations())
+			if keys, err := tn.records.Keys(); err != nil || len(keys) > 0 || len(tn.rows.Allocations()) > 0 {
+				t.Errorf("records %v, %v, rows %v", keys, err, tn.rows.Allocations())
 			}
 		})
 	}
@@ -103,25 +103,25 @@ func TestHalfFreedOnAFullDisk(t *testing.T) {
 	if !unlogged(t) {
 		return
 	}
-	w := newTestNode(t, newHost(t))
+	tn := newTestNode(t, newHost(t))
 	c := twoVFs("c1", "p1")
 	next := twoVFs("c2", "p2")
 	next.Status.Allocation.Devices.Results = next.Status.Allocation.Devices.Results[1:]
-	w.api.add(c, next)
-	w.mustPrepare(t, c)
-	w.kernel.Fail("SetVF 0", errors.New("injected fault")) // the second one that is freed
+	tn.api.add(c, next)
+	tn.mustPrepare(t, c)
+	tn.kernel.Fail("SetVF 0", errors.New("injected fault")) // the second one that is freed
 	done := fullDisk(t)
-	err := w.unprepare(t, c)
+	err := tn.unprepare(t, c)
 	done()
 	if err == nil {
 		t.Fatal("Unprepare succeeded despite the fault")
 	}
-	if _, busy := errors.AsType[*BusyError](w.prepare(t, next)[next.UID].Err); !busy {
+	if _, busy := errors.AsType[*BusyError](tn.prepare(t, next)[next.UID].Err); !busy {
 		t.Error("another claim got a device that will be freed again")
 	}
-	w.kernel.Fail("SetVF 0", nil)
-	if err := w.unprepare(t, c); err != nil {
+	tn.kernel.Fail("SetVF 0", nil)
+	if err := tn.unprepare(t, c); err != nil {
 		t.Fatal(err)
 	}
-	w.mustPrepare(t, next)
+	tn.mustPrepare(t, next)
 }

@@ -56,17 +56,17 @@ func (tn *testNode) claimVFs(count int, parameters string) *resourceapi.Resource
 
 func TestNothingPassesToTheNextPodWithoutAHandOverRecord(t *testing.T) {
 	for _, name := range []string{deviceName(0), "nic-eth1"} {
-		w := newTestNode(t, equippedHost(t))
-		before := w.kernel.Snapshot()
-		c := w.claim(name, `{"podIfName":"net1"}`)
-		ns := w.kernel.AddNamespace("/run/netns/s1")
-		w.mustPrepare(t, c)
-		must(t, w.attach(t, ns))
-		w.misuseLink(t, ns)
-		must(t, os.Remove(w.dir+"/handovers/s1.jsonl"))
-		w.kernel.DestroyNamespace(ns.Path)
-		must(t, w.unprepare(t, c))
-		expect(t, "host", before, w.kernel.Snapshot())
+		tn := newTestNode(t, equippedHost(t))
+		before := tn.kernel.Snapshot()
+		c := tn.claim(name, `{"podIfName":"net1"}`)
+		ns := tn.kernel.AddNamespace("/run/netns/s1")
+		tn.mustPrepare(t, c)
+		must(t, tn.attach(t, ns))
+		tn.misuseLink(t, ns)
+		must(t, os.Remove(tn.dir+"/handovers/s1.jsonl"))
+		tn.kernel.DestroyNamespace(ns.Path)
+		must(t, tn.unprepare(t, c))
+		expect(t, "host", before, tn.kernel.Snapshot())
 	}
 }
 
@@ -80,71 +80,71 @@ func virtioHost(first, second int) *kerneltest.Host {
 }
 
 func TestRenumberedNICIsFoundByItsPermanentMAC(t *testing.T) {
-	w := newTestNode(t, virtioHost(1, 2))
-	c := w.claim("nic-eth1", `{"podIfName":"net1"}`)
-	w.mustPrepare(t, c)
-	must(t, w.attach(t, w.kernel.AddNamespace("/run/netns/s1")))
-	w.kernel = virtioHost(2, 1)
-	w.boot = "boot-2"
-	before := w.kernel.Snapshot()
-	w.start(t)
-	expect(t, "host after recovery", before, w.kernel.Snapshot())
-	ns := w.kernel.AddNamespace("/run/netns/s1")
-	must(t, w.attach(t, ns))
-	expectText(t, w.kernel.Snapshot()["link /run/netns/s1 net1"], "mac="+mac(1).String())
-	must(t, w.unprepare(t, c))
-	w.kernel.DestroyNamespace(ns.Path)
-	expect(t, "host", before, w.kernel.Snapshot())
+	tn := newTestNode(t, virtioHost(1, 2))
+	c := tn.claim("nic-eth1", `{"podIfName":"net1"}`)
+	tn.mustPrepare(t, c)
+	must(t, tn.attach(t, tn.kernel.AddNamespace("/run/netns/s1")))
+	tn.kernel = virtioHost(2, 1)
+	tn.boot = "boot-2"
+	before := tn.kernel.Snapshot()
+	tn.start(t)
+	expect(t, "host after recovery", before, tn.kernel.Snapshot())
+	ns := tn.kernel.AddNamespace("/run/netns/s1")
+	must(t, tn.attach(t, ns))
+	expectText(t, tn.kernel.Snapshot()["link /run/netns/s1 net1"], "mac="+mac(1).String())
+	must(t, tn.unprepare(t, c))
+	tn.kernel.DestroyNamespace(ns.Path)
+	expect(t, "host", before, tn.kernel.Snapshot())
 }
 
 func TestNICThatReplacedAClaimedOneIsLeftAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTestNode(t, virtioHost(1, 2))
-		c := w.claim("nic-eth1", "")
-		w.mustPrepare(t, c)
+		tn := newTestNode(t, virtioHost(1, 2))
+		c := tn.claim("nic-eth1", "")
+		tn.mustPrepare(t, c)
 		other := net.HardwareAddr{2, 9, 9, 9, 9, 9}
-		w.kernel.ChangeLink(host(), "eth1", func(l *kernel.Link) { l.MAC, l.PermMAC = other, other })
-		ns := w.kernel.AddNamespace("/run/netns/s1")
-		before := w.kernel.Snapshot()
-		expectText(t, w.attach(t, ns), "no such link")
-		must(t, w.unprepare(t, c))
-		expect(t, "host", before, w.kernel.Snapshot())
+		tn.kernel.ChangeLink(host(), "eth1", func(l *kernel.Link) { l.MAC, l.PermMAC = other, other })
+		ns := tn.kernel.AddNamespace("/run/netns/s1")
+		before := tn.kernel.Snapshot()
+		expectText(t, tn.attach(t, ns), "no such link")
+		must(t, tn.unprepare(t, c))
+		expect(t, "host", before, tn.kernel.Snapshot())
 	})
 }
 
 // The claim's status outlives a state directory that the reboot has emptied.
 func TestStateOfAnEarlierBootIsNotRestored(t *testing.T) {
-	w := newTestNode(t, virtioHost(1, 2))
-	c := w.claim("nic-eth1", "")
-	w.mustPrepare(t, c)
-	w.api.set(func() {
-		for _, stored := range w.api.claims {
+	tn := newTestNode(t, virtioHost(1, 2))
+	c := tn.claim("nic-eth1", "")
+	tn.mustPrepare(t, c)
+	tn.api.set(func() {
+		for _, stored := range tn.api.claims {
 			data := stored.Status.Devices[0].Data
 			data.Raw = []byte(strings.Replace(string(data.Raw), journal.BootID(), "earlier", 1))
 		}
 	})
-	w.kernel = virtioHost(1, 2)
-	w.dir = t.TempDir()
-	w.kernel.ChangeLink(host(), "eth1", func(l *kernel.Link) { l.MTU = 9000 })
-	before := w.kernel.Snapshot()
-	w.start(t)
-	must(t, w.unprepare(t, c))
-	expect(t, "host", before, w.kernel.Snapshot())
+	tn.kernel = virtioHost(1, 2)
+	tn.dir = t.TempDir()
+	tn.kernel.ChangeLink(host(), "eth1", func(l *kernel.Link) { l.MTU = 9000 })
+	before := tn.kernel.Snapshot()
+	tn.start(t)
+	must(t, tn.unprepare(t, c))
+	expect(t, "host", before, tn.kernel.Snapshot())
 }
 
 func TestMasterOfAPodsMacvlanIsInUse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTestNode(t, equippedHost(t))
+		tn := newTestNode(t, equippedHost(t))
 		for _, lower := range []string{"ens1f0v0", "eth1"} {
-			w.kernel.AddPodUpper(lower, "macvlan net1 of a pod")
+			tn.kernel.AddPodUpper(lower, "macvlan net1 of a pod")
 		}
 		for _, name := range []string{deviceName(0), "nic-eth1"} { // before the next scan
-			c := w.claim(name, "")
-			expectText(t, w.prepare(t, c)[c.UID].Err, "has macvlan net1 of a pod on top of it")
+			c := tn.claim(name, "")
+			expectText(t, tn.prepare(t, c)[c.UID].Err, "has macvlan net1 of a pod on top of it")
 		}
 		wait(time.Second)
-		expectText(t, w.withheld(t), "ens1f0v0 has macvlan net1 of a pod on top of it")
-		if _, advertised := w.rows.Device("nic-eth1"); advertised {
+		expectText(t, tn.withheld(t), "ens1f0v0 has macvlan net1 of a pod on top of it")
+		if _, advertised := tn.rows.Device("nic-eth1"); advertised {
 			t.Error("eth1 is advertised, want it withheld")
 		}
 	})
@@ -161,26 +161,26 @@ func TestWholePCINICHasTopologyAndRDMA(t *testing.T) {
 	})
 	m.ChangeLink(host(), "eth1", func(l *kernel.Link) { l.Up = false })
 	m.ExclusiveRDMA()
-	w := newTestNode(t, m)
-	c := w.claim("nic-eth1", "")
-	result := w.prepare(t, c)[c.UID]
+	tn := newTestNode(t, m)
+	c := tn.claim("nic-eth1", "")
+	result := tn.prepare(t, c)[c.UID]
 	must(t, result.Err)
 	attributes := result.Devices[0].Metadata.Attributes
 	expect(t, "pcieRoot", new("pci0000:80"), attributes["resource.kubernetes.io/pcieRoot"].StringValue)
 	expect(t, "numaNode", new(int64(1)), attributes["resource.kubernetes.io/numaNode"].IntValue)
 	expect(t, "rdma", new(true), attributes["rdma"].BoolValue)
-	must(t, w.attach(t, m.AddNamespace("/run/netns/s1")))
-	expect(t, "node", "/dev/infiniband/uverbs0", w.cdiSpec(t, c).Devices[0].ContainerEdits.DeviceNodes[0].Path)
+	must(t, tn.attach(t, m.AddNamespace("/run/netns/s1")))
+	expect(t, "node", "/dev/infiniband/uverbs0", tn.cdiSpec(t, c).Devices[0].ContainerEdits.DeviceNodes[0].Path)
 	inPod, _ := m.RDMA(addr)
-	must(t, w.unprepare(t, c))
+	must(t, tn.unprepare(t, c))
 	back, _ := m.RDMA(addr)
 	expect(t, "RDMA device on the host during and after the claim", []string{"", "mlx5_0"}, []string{inPod.Name, back.Name})
 }
 
 func TestVFMetadataHasItsTopologyAndPF(t *testing.T) {
-	w := newTestNode(t, newHost(t))
-	c := w.claim(deviceName(2), "")
-	attributes := w.prepare(t, c)[c.UID].Devices[0].Metadata.Attributes
+	tn := newTestNode(t, newHost(t))
+	c := tn.claim(deviceName(2), "")
+	attributes := tn.prepare(t, c)[c.UID].Devices[0].Metadata.Attributes
 	expect(t, "pcieRoot", new("pci0000:00"), attributes["resource.kubernetes.io/pcieRoot"].StringValue)
 	expect(t, "pfPciAddress", new(string(pf)), attributes["pfPciAddress"].StringValue)
 	expect(t, "vfID", new(int64(2)), attributes["vfID"].IntValue)
@@ -188,15 +188,15 @@ func TestVFMetadataHasItsTopologyAndPF(t *testing.T) {
 
 func TestCDISpecFollowsAnRDMAMove(t *testing.T) {
 	for n, killed := 0, true; killed; n++ {
-		w := newTestNode(t, equippedHost(t))
-		w.kernel.ExclusiveRDMA()
-		c := w.claim(deviceName(0), "")
-		ns := w.kernel.AddNamespace("/run/netns/s1")
-		w.mustPrepare(t, c)
-		if killed = w.killAt(t, n, func() { _ = w.attach(t, ns) }); killed {
-			must(t, w.attach(t, ns))
+		tn := newTestNode(t, equippedHost(t))
+		tn.kernel.ExclusiveRDMA()
+		c := tn.claim(deviceName(0), "")
+		ns := tn.kernel.AddNamespace("/run/netns/s1")
+		tn.mustPrepare(t, c)
+		if killed = tn.killAt(t, n, func() { _ = tn.attach(t, ns) }); killed {
+			must(t, tn.attach(t, ns))
 		}
-		expect(t, fmt.Sprint("node after a kill at step ", n), "/dev/infiniband/uverbs0", w.cdiSpec(t, c).Devices[0].ContainerEdits.DeviceNodes[0].Path)
+		expect(t, fmt.Sprint("node after a kill at step ", n), "/dev/infiniband/uverbs0", tn.cdiSpec(t, c).Devices[0].ContainerEdits.DeviceNodes[0].Path)
 	}
 }
 
@@ -213,35 +213,35 @@ func TestReboundVFNeverChangesItsPool(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		bubble(t, fmt.Sprint("restart=", restart), func(t *testing.T) {
 			t.Helper()
-			w := newTestNode(t, iommuHost(t, 2))
+			tn := newTestNode(t, iommuHost(t, 2))
 			inVFIOPool := func(when string) {
 				var devices []device.Device
-				for _, row := range w.rows.Devices() {
+				for _, row := range tn.rows.Devices() {
 					devices = append(devices, row.Dev)
 				}
-				expect(t, "devices in the vfio-pci pool "+when, 0, len(pool.Assign(devices, w.rows.Allocations(), []v2alpha1.DevicePool{
+				expect(t, "devices in the vfio-pci pool "+when, 0, len(pool.Assign(devices, tn.rows.Allocations(), []v2alpha1.DevicePool{
 					{Name: "sriov-pool", Filter: &v2alpha1.DeviceFilter{Drivers: []string{"igbvf"}}},
 					{Name: "vfio", Filter: &v2alpha1.DeviceFilter{Drivers: []string{"vfio-pci"}}},
 				}).Pools["vfio"]))
 			}
-			c := w.claimVFs(2, `{"driver":"vfio-pci"}`)
+			c := tn.claimVFs(2, `{"driver":"vfio-pci"}`)
 			bound := make(chan struct{})
-			w.kernel.Block("Bind "+string(kerneltest.VFAddr(pf, 1)), bound)
+			tn.kernel.Block("Bind "+string(kerneltest.VFAddr(pf, 1)), bound)
 			go func() {
 				wait(time.Second)
 				inVFIOPool("during Prepare")
 				close(bound)
 			}()
-			w.mustPrepare(t, c)
+			tn.mustPrepare(t, c)
 			if restart {
-				w.start(t)
+				tn.start(t)
 			}
 			wait(time.Second)
-			must(t, w.unprepare(t, c))
+			must(t, tn.unprepare(t, c))
 			inVFIOPool("after Unprepare")
-			must(t, w.kernel.Rebind(vf0, "vfio-pci"))
+			must(t, tn.kernel.Rebind(vf0, "vfio-pci"))
 			wait(time.Second)
-			if dev, _ := w.rows.Device(deviceName(0)); !dev.Matches(&v2alpha1.DeviceFilter{Drivers: []string{"vfio-pci"}}) {
+			if dev, _ := tn.rows.Device(deviceName(0)); !dev.Matches(&v2alpha1.DeviceFilter{Drivers: []string{"vfio-pci"}}) {
 				t.Error("want a VF that the administrator has bound to match vfio-pci")
 			}
 		})
@@ -250,57 +250,57 @@ func TestReboundVFNeverChangesItsPool(t *testing.T) {
 
 func TestSlowBindsRunConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTestNode(t, iommuHost(t, 8))
-		before := w.kernel.Snapshot()
-		c := w.claimVFs(8, `{"driver":"vfio-pci"}`)
-		w.kernel.OnStep(func(method string) {
+		tn := newTestNode(t, iommuHost(t, 8))
+		before := tn.kernel.Snapshot()
+		c := tn.claimVFs(8, `{"driver":"vfio-pci"}`)
+		tn.kernel.OnStep(func(method string) {
 			if method == "Unbind" {
 				wait(2 * time.Second)
 			}
 		})
-		w.mustPrepare(t, c)
-		must(t, w.unprepare(t, c))
-		expect(t, "host", before, w.kernel.Snapshot())
+		tn.mustPrepare(t, c)
+		must(t, tn.unprepare(t, c))
+		expect(t, "host", before, tn.kernel.Snapshot())
 	})
 }
 
 func TestKillDuringConcurrentBindsIsRolledBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTestNode(t, iommuHost(t, 3))
-		before := w.kernel.Snapshot()
-		c := w.claimVFs(3, `{"driver":"vfio-pci","vlan":5}`)
+		tn := newTestNode(t, iommuHost(t, 3))
+		before := tn.kernel.Snapshot()
+		c := tn.claimVFs(3, `{"driver":"vfio-pci","vlan":5}`)
 		stuck := make(chan struct{})
 		dir := t.TempDir()
-		w.kernel.Block("Bind "+string(vf0), stuck)
+		tn.kernel.Block("Bind "+string(vf0), stuck)
 		go func() { // the other two are bound, and the agent changes nothing more
 			wait(time.Second)
-			must(t, os.CopyFS(dir, os.DirFS(w.dir)))
+			must(t, os.CopyFS(dir, os.DirFS(tn.dir)))
 			for _, method := range []string{"Unbind", "Bind", "SetVF"} {
-				w.kernel.Fail(method, os.ErrClosed)
+				tn.kernel.Fail(method, os.ErrClosed)
 			}
 			close(stuck)
 		}()
-		expectText(t, w.prepare(t, c)[c.UID].Err, "setup failed")
+		expectText(t, tn.prepare(t, c)[c.UID].Err, "setup failed")
 		for _, method := range []string{"Unbind", "Bind", "SetVF"} {
-			w.kernel.Fail(method, nil)
+			tn.kernel.Fail(method, nil)
 		}
-		w.dir = dir
-		w.start(t)
-		expect(t, "host", before, w.kernel.Snapshot())
+		tn.dir = dir
+		tn.start(t)
+		expect(t, "host", before, tn.kernel.Snapshot())
 	})
 }
 
 func TestContainersWithExtendedResourcesSeeOnlyTheirOwnVFs(t *testing.T) {
-	w := newTestNode(t, newHost(t))
-	c := w.claimVFs(3, `{}`)
+	tn := newTestNode(t, newHost(t))
+	c := tn.claimVFs(3, `{}`)
 	c.Annotations = map[string]string{resourceapi.ExtendedResourceClaimAnnotation: "true"}
 	for i, request := range []string{"container-0-request-0", "container-0-request-1", "container-1-request-0"} {
 		c.Status.Allocation.Devices.Results[i].Request = request
 	}
-	w.api.add(c)
-	w.mustPrepare(t, c)
+	tn.api.add(c)
+	tn.mustPrepare(t, c)
 	var got []string
-	for _, d := range w.cdiSpec(t, c).Devices {
+	for _, d := range tn.cdiSpec(t, c).Devices {
 		got = append(got, strings.TrimPrefix(d.ContainerEdits.Env[0], "PCIDEVICE_NETWORKDRIVER_CILIUM_IO_SRIOV_POOL="))
 	}
 	expect(t, "addresses", []string{"0000:03:10.0,0000:03:10.2", "0000:03:10.4"}, slices.Compact(got))

@@ -21,19 +21,19 @@ func (p *watchedPod) ready() string {
 
 func TestNICWithoutCarrierIsUnhealthyAfterAWhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTestNode(t, equippedHost(t))
-		w.kernel.SetCarrier("eth1", false)
-		p := &watchedPod{testNode: w, t: t, claimed: w.claim("nic-eth1", `{"podIfName":"net1"}`), ns: w.kernel.AddNamespace("/run/netns/s1")}
-		w.mustPrepare(t, p.claimed)
-		must(t, w.attach(t, p.ns))
-		go w.Run(t.Context())
+		tn := newTestNode(t, equippedHost(t))
+		tn.kernel.SetCarrier("eth1", false)
+		p := &watchedPod{testNode: tn, t: t, claimed: tn.claim("nic-eth1", `{"podIfName":"net1"}`), ns: tn.kernel.AddNamespace("/run/netns/s1")}
+		tn.mustPrepare(t, p.claimed)
+		must(t, tn.attach(t, p.ns))
+		go tn.Run(t.Context())
 		wait(carrierGrace - time.Second)
-		expect(t, "events while the link may still negotiate", "", w.api.texts())
+		expect(t, "events while the link may still negotiate", "", tn.api.texts())
 		wait(checkInterval)
 		expectText(t, p.ready(), "False its interface has no carrier")
-		expectText(t, w.api.texts(), "Pod p1: DeviceUnhealthy")
+		expectText(t, tn.api.texts(), "Pod p1: DeviceUnhealthy")
 
-		w.kernel.ChangeLink(p.ns, "net1", func(l *kernel.Link) { l.Up = false })
+		tn.kernel.ChangeLink(p.ns, "net1", func(l *kernel.Link) { l.Up = false })
 		wait(time.Hour)
 		expect(t, "condition of a link that the pod has set down", "True "+messageReady, p.ready())
 	})

@@ -37,16 +37,16 @@ func newWatchedPod(t *testing.T, parameters string) *watchedPod {
 	return watchPod(t, newTestNode(t, equippedHost(t)), parameters)
 }
 
-func watchPod(t *testing.T, w *testNode, parameters string) *watchedPod {
+func watchPod(t *testing.T, tn *testNode, parameters string) *watchedPod {
 	t.Helper()
-	p := &watchedPod{testNode: w, t: t, claimed: w.claim(deviceName(0), parameters), ns: w.kernel.AddNamespace("/run/netns/s1")}
-	w.mustPrepare(t, p.claimed)
-	must(t, w.attach(t, p.ns))
+	p := &watchedPod{testNode: tn, t: t, claimed: tn.claim(deviceName(0), parameters), ns: tn.kernel.AddNamespace("/run/netns/s1")}
+	tn.mustPrepare(t, p.claimed)
+	must(t, tn.attach(t, p.ns))
 	reports := make(chan kubeletplugin.DeviceHealthReport)
-	go w.Run(t.Context())
+	go tn.Run(t.Context())
 	go func() {
 		defer close(reports)
-		must(t, w.plugin.WatchHealthStatus(t.Context(), reports))
+		must(t, tn.plugin.WatchHealthStatus(t.Context(), reports))
 	}()
 	go func() {
 		for report := range reports {
@@ -164,50 +164,50 @@ func TestLinkThatCannotReturnIsReportedOnceAndRetried(t *testing.T) {
 }
 
 func TestStoppingSandboxDoesNotGetItsLinkBack(t *testing.T) {
-	w := newTestNode(t, newHost(t))
-	c := w.claimVFs(2, `{}`)
-	ns := w.kernel.AddNamespace("/run/netns/s1")
-	w.mustPrepare(t, c)
-	must(t, w.attach(t, ns))
-	w.kernel.Fail("Move ens1f0v0", syscall.EIO)
-	expectText(t, w.handover.Detach(t.Context(), "s1"), "input/output error")
-	before := w.kernel.Snapshot()
-	must(t, w.checkDevices(t.Context()))
-	expect(t, "node", before, w.kernel.Snapshot())
+	tn := newTestNode(t, newHost(t))
+	c := tn.claimVFs(2, `{}`)
+	ns := tn.kernel.AddNamespace("/run/netns/s1")
+	tn.mustPrepare(t, c)
+	must(t, tn.attach(t, ns))
+	tn.kernel.Fail("Move ens1f0v0", syscall.EIO)
+	expectText(t, tn.handover.Detach(t.Context(), "s1"), "input/output error")
+	before := tn.kernel.Snapshot()
+	must(t, tn.checkDevices(t.Context()))
+	expect(t, "node", before, tn.kernel.Snapshot())
 }
 
 func TestKillAtEveryStepOfAVFsReturn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for n, killed := 0, true; killed; n++ {
-			w := newTestNode(t, newHost(t))
-			ns := w.kernel.AddNamespace("/run/netns/s1")
-			idle := w.kernel.Snapshot()
-			c := w.claim(deviceName(0), addressed)
-			w.mustPrepare(t, c)
-			must(t, w.attach(t, ns))
-			running := w.kernel.Snapshot()
-			must(t, w.kernel.SetNumVFs(pf, 0))
-			must(t, w.kernel.SetNumVFs(pf, vfs))
-			killed = w.killAt(t, n, func() { _ = w.checkDevices(t.Context()) })
-			must(t, w.checkDevices(t.Context()))
-			expect(t, fmt.Sprint("node after a kill at step ", n), running, w.kernel.Snapshot())
-			must(t, w.unprepare(t, c))
-			expect(t, "released node", idle, w.kernel.Snapshot())
+			tn := newTestNode(t, newHost(t))
+			ns := tn.kernel.AddNamespace("/run/netns/s1")
+			idle := tn.kernel.Snapshot()
+			c := tn.claim(deviceName(0), addressed)
+			tn.mustPrepare(t, c)
+			must(t, tn.attach(t, ns))
+			running := tn.kernel.Snapshot()
+			must(t, tn.kernel.SetNumVFs(pf, 0))
+			must(t, tn.kernel.SetNumVFs(pf, vfs))
+			killed = tn.killAt(t, n, func() { _ = tn.checkDevices(t.Context()) })
+			must(t, tn.checkDevices(t.Context()))
+			expect(t, fmt.Sprint("node after a kill at step ", n), running, tn.kernel.Snapshot())
+			must(t, tn.unprepare(t, c))
+			expect(t, "released node", idle, tn.kernel.Snapshot())
 		}
 	})
 }
 
 func TestAnnouncementSurvivesAKillBeforeCarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTestNode(t, newHost(t))
-		w.kernel.Fail("Announce", kernel.ErrNotForwarding)
-		w.mustPrepare(t, w.claim(deviceName(0), addressed))
-		must(t, w.attach(t, w.kernel.AddNamespace("/run/netns/s1")))
-		must(t, w.handover.Close())
-		w.kernel.Fail("Announce", nil)
-		before := w.kernel.Count("Announce")
-		w.start(t)
+		tn := newTestNode(t, newHost(t))
+		tn.kernel.Fail("Announce", kernel.ErrNotForwarding)
+		tn.mustPrepare(t, tn.claim(deviceName(0), addressed))
+		must(t, tn.attach(t, tn.kernel.AddNamespace("/run/netns/s1")))
+		must(t, tn.handover.Close())
+		tn.kernel.Fail("Announce", nil)
+		before := tn.kernel.Count("Announce")
+		tn.start(t)
 		synctest.Wait()
-		expect(t, "announcements after the restart", 1, w.kernel.Count("Announce")-before)
+		expect(t, "announcements after the restart", 1, tn.kernel.Count("Announce")-before)
 	})
 }

@@ -20,31 +20,31 @@ import (
 func TestVLANLostWithVFs(t *testing.T) {
 	for name, then := range map[string]func(*testing.T, *testNode, *resourceapi.ResourceClaim){
 		"at once":       func(*testing.T, *testNode, *resourceapi.ResourceClaim) {},
-		"restart":       func(t *testing.T, w *testNode, _ *resourceapi.ResourceClaim) { t.Helper(); w.start(t) },
-		"prepare again": func(t *testing.T, w *testNode, c *resourceapi.ResourceClaim) { t.Helper(); w.mustPrepare(t, c) },
+		"restart":       func(t *testing.T, tn *testNode, _ *resourceapi.ResourceClaim) { t.Helper(); tn.start(t) },
+		"prepare again": func(t *testing.T, tn *testNode, c *resourceapi.ResourceClaim) { t.Helper(); tn.mustPrepare(t, c) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newTestNode(t, newHost(t))
+			tn := newTestNode(t, newHost(t))
 			claim := vfClaim()
-			w.api.add(claim)
-			w.mustPrepare(t, claim)
+			tn.api.add(claim)
+			tn.mustPrepare(t, claim)
 			for _, n := range []int{0, vfs} {
-				if err := w.kernel.SetNumVFs(pf, n); err != nil {
+				if err := tn.kernel.SetNumVFs(pf, n); err != nil {
 					t.Fatal(err)
 				}
 			}
-			then(t, w, claim)
-			if vf, err := w.kernel.VF(pf, 0); err != nil || (vf.VLAN == 1001) != (name != "at once") {
+			then(t, tn, claim)
+			if vf, err := tn.kernel.VF(pf, 0); err != nil || (vf.VLAN == 1001) != (name != "at once") {
 				t.Errorf("before the hand-over: %+v, %v", vf, err)
 			}
-			ns := w.kernel.AddNamespace("/run/netns/s1")
-			if _, err := w.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-p1", ID: "s1", Namespace: ns.Path}); err != nil {
+			ns := tn.kernel.AddNamespace("/run/netns/s1")
+			if _, err := tn.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-p1", ID: "s1", Namespace: ns.Path}); err != nil {
 				t.Fatal(err)
 			}
-			if vf, err := w.kernel.VF(pf, 0); err != nil || vf.VLAN != 1001 {
+			if vf, err := tn.kernel.VF(pf, 0); err != nil || vf.VLAN != 1001 {
 				t.Errorf("in the pod: %+v, %v", vf, err)
 			}
-			if n := w.kernel.Count("SetVF"); n != 2 {
+			if n := tn.kernel.Count("SetVF"); n != 2 {
 				t.Errorf("%d writes", n)
 			}
 		})
@@ -53,20 +53,20 @@ func TestVLANLostWithVFs(t *testing.T) {
 
 // A VF whose VLAN cannot be reapplied is not handed over.
 func TestVLANLostForGood(t *testing.T) {
-	w := newTestNode(t, newHost(t))
+	tn := newTestNode(t, newHost(t))
 	claim := vfClaim()
-	w.api.add(claim)
-	w.mustPrepare(t, claim)
-	if err := w.kernel.SetVF(pf, 0, kernel.VFChange{VLAN: new(0)}); err != nil {
+	tn.api.add(claim)
+	tn.mustPrepare(t, claim)
+	if err := tn.kernel.SetVF(pf, 0, kernel.VFChange{VLAN: new(0)}); err != nil {
 		t.Fatal(err)
 	}
-	w.kernel.Fail("SetVF", syscall.EOPNOTSUPP)
-	ns := w.kernel.AddNamespace("/run/netns/s1")
+	tn.kernel.Fail("SetVF", syscall.EOPNOTSUPP)
+	ns := tn.kernel.AddNamespace("/run/netns/s1")
 	s := handover.Sandbox{PodUID: "uid-p1", ID: "s1", Namespace: ns.Path}
-	if given, err := w.handover.Attach(t.Context(), s); err == nil {
+	if given, err := tn.handover.Attach(t.Context(), s); err == nil {
 		t.Errorf("given %+v", given)
 	}
-	if _, err := w.kernel.LinkOf(kernel.Namespace{}, kerneltest.VFAddr(pf, 0)); err != nil {
+	if _, err := tn.kernel.LinkOf(kernel.Namespace{}, kerneltest.VFAddr(pf, 0)); err != nil {
 		t.Error(err)
 	}
 }
@@ -80,11 +80,11 @@ func TestVLANLostWithVFIO(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	w := newTestNode(t, m)
+	tn := newTestNode(t, m)
 	claim := newClaim("c1", "p1", map[string]string{"net0": `{"vlan":1001}`}, 0)
 	claim.Status.Allocation.Devices.Results[0].Device = deviceName(0)
-	w.api.add(claim)
-	w.mustPrepare(t, claim)
+	tn.api.add(claim)
+	tn.mustPrepare(t, claim)
 
 	vlan := func(want int) {
 		t.Helper()
@@ -100,25 +100,25 @@ func TestVLANLostWithVFIO(t *testing.T) {
 	}
 
 	lose()
-	if paths, err := w.handover.Nodes(t.Context(), "uid-p1"); err != nil || len(paths) != 2 {
+	if paths, err := tn.handover.Nodes(t.Context(), "uid-p1"); err != nil || len(paths) != 2 {
 		t.Errorf("got the device nodes %q, %v; want two", paths, err)
 	}
 	vlan(1001)
 
 	lose()
 	m.Fail("SetVF", syscall.EOPNOTSUPP)
-	if paths, err := w.handover.Nodes(t.Context(), "uid-p1"); !errors.Is(err, syscall.EOPNOTSUPP) {
+	if paths, err := tn.handover.Nodes(t.Context(), "uid-p1"); !errors.Is(err, syscall.EOPNOTSUPP) {
 		t.Errorf("given %q, %v", paths, err)
 	}
 	m.Fail("SetVF", nil)
 
-	w.freeing = func() {
-		if paths, err := w.handover.Nodes(t.Context(), "uid-p1"); err == nil {
+	tn.freeing = func() {
+		if paths, err := tn.handover.Nodes(t.Context(), "uid-p1"); err == nil {
 			t.Errorf("device nodes returned during release: %q", paths)
 		}
 		vlan(0)
 	}
-	if err := w.unprepare(t, claim); err != nil {
+	if err := tn.unprepare(t, claim); err != nil {
 		t.Fatal(err)
 	}
 	vlan(0)

@@ -25,12 +25,12 @@ func TestUnprepareWithLinkInPod(t *testing.T) {
 				t.Fatal(err)
 			}
 		},
-		"and the sandbox has ended": func(t *testing.T, w *testNode, path string) {
+		"and the sandbox has ended": func(t *testing.T, tn *testNode, path string) {
 			t.Helper()
 			if err := os.WriteFile(path, []byte("nonsense\n"), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if err := w.handover.Detach(t.Context(), "s1"); err != nil {
+			if err := tn.handover.Detach(t.Context(), "s1"); err != nil {
 				t.Fatal(err)
 			}
 		},
@@ -43,17 +43,17 @@ func TestUnprepareWithLinkInPod(t *testing.T) {
 	} {
 		bubble(t, name, func(t *testing.T) {
 			t.Helper()
-			w := newTestNode(t, newHost(t))
-			before := w.kernel.Snapshot()
-			claim, ns := w.given(t)
-			lose(t, w, filepath.Join(w.dir, "handovers", "s1.jsonl"))
-			if err := w.unprepare(t, claim); err == nil {
+			tn := newTestNode(t, newHost(t))
+			before := tn.kernel.Snapshot()
+			claim, ns := tn.given(t)
+			lose(t, tn, filepath.Join(tn.dir, "handovers", "s1.jsonl"))
+			if err := tn.unprepare(t, claim); err == nil {
 				t.Error("Unprepare succeeded while the link is in the pod")
 			}
-			if vf, err := w.kernel.VF(pf, 0); err != nil || vf.VLAN != 1001 {
+			if vf, err := tn.kernel.VF(pf, 0); err != nil || vf.VLAN != 1001 {
 				t.Errorf("the pod's VF is in VLAN %d, %v", vf.VLAN, err)
 			}
-			if rows := w.rows.OfClaim(claim.UID); len(rows) != 1 {
+			if rows := tn.rows.OfClaim(claim.UID); len(rows) != 1 {
 				t.Errorf("rows are %v", rows)
 			}
 			// The kernel returns the link asynchronously, under its pod name.
@@ -61,20 +61,20 @@ func TestUnprepareWithLinkInPod(t *testing.T) {
 			go func() {
 				defer close(ended)
 				time.Sleep(50 * time.Millisecond)
-				w.kernel.DestroyNamespace(ns.Path)
+				tn.kernel.DestroyNamespace(ns.Path)
 			}()
-			if err := w.unprepare(t, claim); err != nil {
+			if err := tn.unprepare(t, claim); err != nil {
 				t.Error(err)
 			}
 			<-ended
-			if link, err := w.kernel.LinkOf(host(), kerneltest.VFAddr(pf, 0)); err != nil || link.Name != "ens1f0v0" {
+			if link, err := tn.kernel.LinkOf(host(), kerneltest.VFAddr(pf, 0)); err != nil || link.Name != "ens1f0v0" {
 				t.Errorf("host link is %s, %v", link.Name, err)
 			}
-			w.expectClean(t)
-			if err := os.Remove(filepath.Join(w.dir, "handovers", "s1.jsonl")); err != nil && !os.IsNotExist(err) {
+			tn.expectClean(t)
+			if err := os.Remove(filepath.Join(tn.dir, "handovers", "s1.jsonl")); err != nil && !os.IsNotExist(err) {
 				t.Error(err)
 			}
-			if d := cmp.Diff(before, w.kernel.Snapshot()); d != "" {
+			if d := cmp.Diff(before, tn.kernel.Snapshot()); d != "" {
 				t.Errorf("the host (-before +after):\n%s", d)
 			}
 		})

@@ -86,39 +86,39 @@ func (tn *testNode) published(shared bool, managers ...string) (map[string]resou
 }
 
 func TestClaimsShareAnRDMADeviceAndMoveNoLink(t *testing.T) {
-	w := newRDMANode(t)
-	ns := w.kernel.AddNamespace("/run/netns/s1")
-	before := w.kernel.Snapshot()
-	first := w.claimOf(1, hcaName, true)
-	second := w.claimOf(2, hcaName, true)
-	w.mustPrepare(t, first)
-	w.mustPrepare(t, second)
-	must(t, w.attach(t, ns))
-	_, err := w.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-p2", ID: "s2"}) // hostNetwork
+	tn := newRDMANode(t)
+	ns := tn.kernel.AddNamespace("/run/netns/s1")
+	before := tn.kernel.Snapshot()
+	first := tn.claimOf(1, hcaName, true)
+	second := tn.claimOf(2, hcaName, true)
+	tn.mustPrepare(t, first)
+	tn.mustPrepare(t, second)
+	must(t, tn.attach(t, ns))
+	_, err := tn.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-p2", ID: "s2"}) // hostNetwork
 	must(t, err)
-	expect(t, "node", before, w.kernel.Snapshot())
-	expectText(t, w.prepare(t, w.claimOf(3, hcaName, false))["uid-c3"].Err, "still prepared")
+	expect(t, "node", before, tn.kernel.Snapshot())
+	expectText(t, tn.prepare(t, tn.claimOf(3, hcaName, false))["uid-c3"].Err, "still prepared")
 
-	offered, _ := w.published(true, "rdma")
+	offered, _ := tn.published(true, "rdma")
 	a := offered[hcaName].Attributes
 	expect(t, "device", "true mlx5_0 InfiniBand ACTIVE ib0 pci0000:80 1\n", fmt.Sprintln(*offered[hcaName].AllowMultipleAllocations, *a["rdmaName"].StringValue, *a["linkLayer"].StringValue,
 		*a["portState"].StringValue, *a["kernelIfName"].StringValue, *a["resource.kubernetes.io/pcieRoot"].StringValue, *a["resource.kubernetes.io/numaNode"].IntValue))
-	_, problems := w.published(false, "rdma")
+	_, problems := tn.published(false, "rdma")
 	expectText(t, fmt.Sprint(problems), "already allocated while its pool was shared")
 
-	must(t, w.unprepare(t, first))
-	w.api.remove(first)
-	w.start(t)
-	expect(t, "allocations after a restart", 1, len(w.rows.OfDevice(hcaName)))
-	expect(t, "nodes", []string{"/dev/infiniband/uverbs0", "/dev/infiniband/rdma_cm"}, w.nodesOf(t, second))
+	must(t, tn.unprepare(t, first))
+	tn.api.remove(first)
+	tn.start(t)
+	expect(t, "allocations after a restart", 1, len(tn.rows.OfDevice(hcaName)))
+	expect(t, "nodes", []string{"/dev/infiniband/uverbs0", "/dev/infiniband/rdma_cm"}, tn.nodesOf(t, second))
 }
 
 func TestOnlyOneManagerGivesAFunctionToPods(t *testing.T) {
 	for _, order := range [][2]string{{deviceName(0), vfRDMAName}, {vfRDMAName, deviceName(0)}} {
-		w := newRDMANode(t)
+		tn := newRDMANode(t)
 		offers := func(want string, managers ...string) {
 			t.Helper()
-			offered, problems := w.published(false, managers...)
+			offered, problems := tn.published(false, managers...)
 			got := slices.DeleteFunc(slices.Clone(order[:]), func(name string) bool { return offered[name].Name == "" })
 			expect(t, fmt.Sprint("offer of ", managers), want, strings.Join(got, " "))
 			if slices.ContainsFunc(problems, func(p publish.Problem) bool { return p.Kind.NeedsAction() }) {
@@ -127,26 +127,26 @@ func TestOnlyOneManagerGivesAFunctionToPods(t *testing.T) {
 		}
 		offers(deviceName(0), "sr-iov", "rdma")
 		offers(vfRDMAName, "rdma")
-		holder := w.claimOf(1, order[0], false)
-		other := w.claimOf(2, order[1], false)
-		w.mustPrepare(t, holder)
+		holder := tn.claimOf(1, order[0], false)
+		other := tn.claimOf(2, order[1], false)
+		tn.mustPrepare(t, holder)
 		offers(order[0], "sr-iov", "rdma")
-		expectText(t, w.prepare(t, other)[other.UID].Err, "still prepared for claim default/c1")
-		must(t, w.unprepare(t, holder))
-		w.mustPrepare(t, other)
+		expectText(t, tn.prepare(t, other)[other.UID].Err, "still prepared for claim default/c1")
+		must(t, tn.unprepare(t, holder))
+		tn.mustPrepare(t, other)
 	}
 }
 
 func TestRDMADeviceRefusesParametersAndExclusiveMode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newRDMANode(t)
-		c := w.claim(hcaName, `{"podIfName":"net1"}`)
-		expectText(t, w.prepare(t, c)[c.UID].Err, "takes no parameters")
-		w.kernel.ExclusiveRDMA()
-		c = w.claimOf(2, hcaName, true)
-		expectText(t, w.prepare(t, c)[c.UID].Err, "exclusive RDMA mode")
+		tn := newRDMANode(t)
+		c := tn.claim(hcaName, `{"podIfName":"net1"}`)
+		expectText(t, tn.prepare(t, c)[c.UID].Err, "takes no parameters")
+		tn.kernel.ExclusiveRDMA()
+		c = tn.claimOf(2, hcaName, true)
+		expectText(t, tn.prepare(t, c)[c.UID].Err, "exclusive RDMA mode")
 		wait(time.Minute)
-		offered, problems := w.published(true, "rdma")
+		offered, problems := tn.published(true, "rdma")
 		expect(t, "offered devices", 0, len(offered))
 		expectText(t, fmt.Sprint(problems), "exclusive RDMA mode")
 	})
@@ -154,16 +154,16 @@ func TestRDMADeviceRefusesParametersAndExclusiveMode(t *testing.T) {
 
 func TestRDMAHealthAndNodesFollowTheDevice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newRDMANode(t)
-		p := &watchedPod{testNode: w, t: t, claimed: w.claimOf(1, hcaName, true)}
-		w.mustPrepare(t, p.claimed)
-		go w.Run(t.Context())
+		tn := newRDMANode(t)
+		p := &watchedPod{testNode: tn, t: t, claimed: tn.claimOf(1, hcaName, true)}
+		tn.mustPrepare(t, p.claimed)
+		go tn.Run(t.Context())
 		change := func(ready, node string, now ...pci.RDMAInfo) {
 			t.Helper()
-			w.kernel.SetRDMADevices(now...)
+			tn.kernel.SetRDMADevices(now...)
 			wait(checkInterval)
 			expectText(t, p.ready(), ready)
-			expect(t, "node", "/dev/infiniband/"+node, w.nodesOf(t, p.claimed)[0])
+			expect(t, "node", "/dev/infiniband/"+node, tn.nodesOf(t, p.claimed)[0])
 		}
 		down := hca()
 		other := hca()
@@ -195,20 +195,20 @@ func (tn *testNode) sharesOf(requests ...string) *resourceapi.ResourceClaim {
 }
 
 func TestRequestNeverGetsASharedDeviceTwice(t *testing.T) {
-	w := newRDMANode(t)
-	c := w.sharesOf("rails", "rails")
-	expectText(t, w.prepare(t, c)[c.UID].Err, "request rails: device "+hcaName+": allocated to this request more than once, "+
+	tn := newRDMANode(t)
+	c := tn.sharesOf("rails", "rails")
+	expectText(t, tn.prepare(t, c)[c.UID].Err, "request rails: device "+hcaName+": allocated to this request more than once, "+
 		"because pool sriov-pool is shared; replace count with allocationMode: All")
-	expect(t, "allocations", 0, len(w.rows.Allocations()))
+	expect(t, "allocations", 0, len(tn.rows.Allocations()))
 }
 
 func TestEachShareOfAClaimHasItsOwnCDIName(t *testing.T) {
-	w := newRDMANode(t)
-	c := w.sharesOf("app", "sidecar")
-	w.mustPrepare(t, c)
+	tn := newRDMANode(t)
+	c := tn.sharesOf("app", "sidecar")
+	tn.mustPrepare(t, c)
 	want := []string{"uid-c1-" + hcaName + "share-0", "uid-c1-" + hcaName + "share-1"}
 	names := func() (all []string) {
-		for _, d := range w.cdiSpec(t, c).Devices {
+		for _, d := range tn.cdiSpec(t, c).Devices {
 			all = append(all, d.Name)
 		}
 		return all
@@ -216,12 +216,12 @@ func TestEachShareOfAClaimHasItsOwnCDIName(t *testing.T) {
 	expect(t, "names for two requests", want, names())
 
 	// Version 0.4.0 also prepared two shares for one request.
-	rec, state, err := w.acquire(t.Context(), c.UID)
+	rec, state, err := tn.acquire(t.Context(), c.UID)
 	must(t, err)
 	must(t, rec.Close())
 	state.body.Devices[1].Request = "app"
 	c.Status.Allocation.Devices.Results[1].Request = "app"
-	_, err = w.kubeletDevices(c, driver, state)
+	_, err = tn.kubeletDevices(c, driver, state)
 	must(t, err)
 	expect(t, "names for one request", want, names())
 }
@@ -240,15 +240,15 @@ func TestRenumberedNodesAskForARestart(t *testing.T) {
 		"the same number":    {[][]pci.RDMAInfo{nil, {hca()}}, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			w := newRDMANode(t)
-			w.mustPrepare(t, w.claimOf(1, hcaName, true))
-			go w.Run(t.Context())
+			tn := newRDMANode(t)
+			tn.mustPrepare(t, tn.claimOf(1, hcaName, true))
+			go tn.Run(t.Context())
 			for _, devices := range c.steps {
 				wait(2 * checkInterval)
-				w.kernel.SetRDMADevices(devices...)
+				tn.kernel.SetRDMADevices(devices...)
 			}
 			wait(3 * checkInterval)
-			events := w.api.texts()
+			events := tn.api.texts()
 			if strings.Contains(events, advice) != c.restart || strings.Contains(events, "works again") == c.restart {
 				t.Errorf("%s: got the events %s; want the advice to restart: %t", name, events, c.restart)
 			}

@@ -359,9 +359,9 @@ func TestCorruptRecordOfAHalfFreedClaim(t *testing.T) {
 	}
 	_ = r.Close()
 	r.open(t)
-	rec, l, err := r.acquire(t.Context(), "uid-c1")
-	if err != nil || l.phase != releasing || !cmp.Equal(l.touched, map[int]bool{0: true}) {
-		t.Fatalf("record is %+v, %v", l, err)
+	rec, state, err := r.acquire(t.Context(), "uid-c1")
+	if err != nil || state.phase != releasing || !cmp.Equal(state.touched, map[int]bool{0: true}) {
+		t.Fatalf("record is %+v, %v", state, err)
 	}
 	if err := rec.Close(); err != nil { // killed
 		t.Fatal(err)

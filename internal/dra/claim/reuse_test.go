@@ -21,18 +21,18 @@ import (
 // Linux omits a resetting VF from its PF's list, so reading and writing it both fail as if it did not exist.
 func TestResettingVFIsMissingFromItsPF(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTestNode(t, newHost(t))
-		before := w.kernel.Snapshot()
-		c := w.claim(deviceName(0), `{"vlan":5}`)
+		tn := newTestNode(t, newHost(t))
+		before := tn.kernel.Snapshot()
+		c := tn.claim(deviceName(0), `{"vlan":5}`)
 		reset := func() {
-			w.kernel.Fail("VF", fs.ErrNotExist, 3)
-			w.kernel.Fail("SetVF", fs.ErrNotExist, 3)
+			tn.kernel.Fail("VF", fs.ErrNotExist, 3)
+			tn.kernel.Fail("SetVF", fs.ErrNotExist, 3)
 		}
 		reset()
-		w.mustPrepare(t, c)
+		tn.mustPrepare(t, c)
 		reset()
-		must(t, w.unprepare(t, c))
-		expect(t, "host", before, w.kernel.Snapshot())
+		must(t, tn.unprepare(t, c))
+		expect(t, "host", before, tn.kernel.Snapshot())
 	})
 }
 
@@ -41,56 +41,56 @@ func TestLinkClaimFollowsVFIOClaim(t *testing.T) {
 	for name, overlap := range map[string]bool{"after Unprepare": false, "during Unprepare": true} {
 		bubble(t, name, func(t *testing.T) {
 			t.Helper()
-			w := newTestNode(t, equippedHost(t))
-			first := w.claim(deviceName(0), vfioParameters)
-			w.mustPrepare(t, first)
+			tn := newTestNode(t, equippedHost(t))
+			first := tn.claim(deviceName(0), vfioParameters)
+			tn.mustPrepare(t, first)
 			wait(time.Second) // for discovery
 			next := vfClaim()
 			next.Name, next.UID = "c2", "uid-c2"
-			w.api.add(next)
+			tn.api.add(next)
 			if overlap {
-				w.freeing = func() { wait(time.Second) }
+				tn.freeing = func() { wait(time.Second) }
 			}
 			done := make(chan error, 1)
-			go func() { done <- w.unprepare(t, first) }()
+			go func() { done <- tn.unprepare(t, first) }()
 			synctest.Wait()
-			err := w.prepare(t, next)[next.UID].Err
+			err := tn.prepare(t, next)[next.UID].Err
 			must(t, <-done)
 			must(t, err)
 
-			w.kernel = equippedHost(t)
-			w.boot = "boot-2"
-			w.start(t)
-			must(t, w.Ready("uid-p1")) // the record must not expect vfio-pci
+			tn.kernel = equippedHost(t)
+			tn.boot = "boot-2"
+			tn.start(t)
+			must(t, tn.Ready("uid-p1")) // the record must not expect vfio-pci
 		})
 	}
 }
 
 // A pod that had a link does not silently get VFIO device nodes instead.
 func TestVFBoundToVFIOAfterReboot(t *testing.T) {
-	w := newTestNode(t, equippedHost(t))
-	c := w.claim(deviceName(0), `{"vlan":5}`)
-	w.mustPrepare(t, c)
-	w.kernel = equippedHost(t)
-	w.boot = "boot-2"
-	must(t, w.kernel.Rebind(vf0, "vfio-pci"))
-	w.start(t)
-	expectText(t, w.Ready("uid-p1"), "no longer bound to igbvf")
-	must(t, w.kernel.Rebind(vf0, "igbvf"))
-	w.mustPrepare(t, c)
+	tn := newTestNode(t, equippedHost(t))
+	c := tn.claim(deviceName(0), `{"vlan":5}`)
+	tn.mustPrepare(t, c)
+	tn.kernel = equippedHost(t)
+	tn.boot = "boot-2"
+	must(t, tn.kernel.Rebind(vf0, "vfio-pci"))
+	tn.start(t)
+	expectText(t, tn.Ready("uid-p1"), "no longer bound to igbvf")
+	must(t, tn.kernel.Rebind(vf0, "igbvf"))
+	tn.mustPrepare(t, c)
 }
 
 // A new VF gets its link before its RDMA device, and the setup after a reboot can run in between.
 func TestRDMADeviceAppearsAfterSetup(t *testing.T) {
-	w := newTestNode(t, newHost(t))
-	w.kernel.ExclusiveRDMA()
-	c := w.claim(deviceName(0), "")
-	w.mustPrepare(t, c)
-	w.kernel.ChangeFunction(vf0, func(f *pci.Function) { f.RDMA = "mlx5_1" })
-	must(t, w.attach(t, w.kernel.AddNamespace("/run/netns/s1")))
-	spec, _ := os.ReadFile(w.cdiPath(c.UID))
+	tn := newTestNode(t, newHost(t))
+	tn.kernel.ExclusiveRDMA()
+	c := tn.claim(deviceName(0), "")
+	tn.mustPrepare(t, c)
+	tn.kernel.ChangeFunction(vf0, func(f *pci.Function) { f.RDMA = "mlx5_1" })
+	must(t, tn.attach(t, tn.kernel.AddNamespace("/run/netns/s1")))
+	spec, _ := os.ReadFile(tn.cdiPath(c.UID))
 	expectText(t, string(spec), "/dev/infiniband/uverbs0") // renumbered by the move
-	onHost, _ := w.kernel.RDMA(vf0)
+	onHost, _ := tn.kernel.RDMA(vf0)
 	expect(t, "RDMA device on the host", "", onHost.Name)
 }
 
@@ -102,29 +102,29 @@ func TestKillWhileSettingUpAgain(t *testing.T) {
 			bubble(t, kind+" "+cause, func(t *testing.T) {
 				t.Helper()
 				for n, killed := 0, true; killed; n++ {
-					w := newTestNode(t, equippedHost(t))
-					before := w.kernel.Snapshot()
-					c := w.claim(deviceName(0), parameters)
-					w.mustPrepare(t, c)
-					prepared := w.kernel.Snapshot()
+					tn := newTestNode(t, equippedHost(t))
+					before := tn.kernel.Snapshot()
+					c := tn.claim(deviceName(0), parameters)
+					tn.mustPrepare(t, c)
+					prepared := tn.kernel.Snapshot()
 					if cause == "reboot" {
-						w.kernel = equippedHost(t)
-						w.boot = "boot-2"
-						killed = w.killAt(t, n, func() { w.start(t) })
+						tn.kernel = equippedHost(t)
+						tn.boot = "boot-2"
+						killed = tn.killAt(t, n, func() { tn.start(t) })
 					} else {
-						ns := w.kernel.AddNamespace("/run/netns/s1")
-						must(t, w.attach(t, ns))
-						killed = w.killAt(t, n, func() { _ = w.passOn(t.Context(), c.UID, "uid-p1", "uid-p2") })
-						must(t, w.passOn(t.Context(), c.UID, "uid-p1", "uid-p2"))
-						expect(t, "devices of the next pod", 1, len(w.rows.OfPod("uid-p2")))
-						w.kernel.DestroyNamespace(ns.Path)
+						ns := tn.kernel.AddNamespace("/run/netns/s1")
+						must(t, tn.attach(t, ns))
+						killed = tn.killAt(t, n, func() { _ = tn.passOn(t.Context(), c.UID, "uid-p1", "uid-p2") })
+						must(t, tn.passOn(t.Context(), c.UID, "uid-p1", "uid-p2"))
+						expect(t, "devices of the next pod", 1, len(tn.rows.OfPod("uid-p2")))
+						tn.kernel.DestroyNamespace(ns.Path)
 					}
 					for _, object := range []string{"function " + string(vf0), "vf " + string(vf0)} {
-						expect(t, fmt.Sprint(object, " after a kill at step ", n), prepared[object], w.kernel.Snapshot()[object])
+						expect(t, fmt.Sprint(object, " after a kill at step ", n), prepared[object], tn.kernel.Snapshot()[object])
 					}
-					must(t, w.unprepare(t, c))
-					expect(t, fmt.Sprint("host after a kill at step ", n), before, w.kernel.Snapshot())
-					w.expectClean(t)
+					must(t, tn.unprepare(t, c))
+					expect(t, fmt.Sprint("host after a kill at step ", n), before, tn.kernel.Snapshot())
+					tn.expectClean(t)
 				}
 			})
 		}
@@ -141,23 +141,23 @@ func TestKillWhileRestoringFromStatus(t *testing.T) {
 		bubble(t, name, func(t *testing.T) {
 			t.Helper()
 			for n, killed := 0, true; killed; n++ {
-				w := newTestNode(t, equippedHost(t))
-				before := w.kernel.Snapshot()
-				claim := w.claim(c.device, c.parameters)
-				w.mustPrepare(t, claim)
-				ns := w.kernel.AddNamespace("/run/netns/s1")
-				must(t, w.attach(t, ns))
+				tn := newTestNode(t, equippedHost(t))
+				before := tn.kernel.Snapshot()
+				claim := tn.claim(c.device, c.parameters)
+				tn.mustPrepare(t, claim)
+				ns := tn.kernel.AddNamespace("/run/netns/s1")
+				must(t, tn.attach(t, ns))
 				if c.parameters == linkParameters {
-					w.kernel.ChangeLink(ns, "net1", func(l *kernel.Link) { l.Flags.Promisc = true })
+					tn.kernel.ChangeLink(ns, "net1", func(l *kernel.Link) { l.Flags.Promisc = true })
 				}
-				w.kernel.DestroyNamespace(ns.Path)
-				w.api.end(claim)
-				w.dir = t.TempDir()
-				w.start(t)
-				killed = w.killAt(t, n, func() { _ = w.unprepare(t, claim) })
-				must(t, w.unprepare(t, claim))
-				expect(t, fmt.Sprint("host after a kill at step ", n), before, w.kernel.Snapshot())
-				w.expectClean(t)
+				tn.kernel.DestroyNamespace(ns.Path)
+				tn.api.end(claim)
+				tn.dir = t.TempDir()
+				tn.start(t)
+				killed = tn.killAt(t, n, func() { _ = tn.unprepare(t, claim) })
+				must(t, tn.unprepare(t, claim))
+				expect(t, fmt.Sprint("host after a kill at step ", n), before, tn.kernel.Snapshot())
+				tn.expectClean(t)
 			}
 		})
 	}
@@ -165,7 +165,7 @@ func TestKillWhileRestoringFromStatus(t *testing.T) {
 
 // A pod with several VFs can tell which request each belongs to.
 func TestEnvironmentOfSeveralVFs(t *testing.T) {
-	w := newTestNode(t, newHost(t))
+	tn := newTestNode(t, newHost(t))
 	c := newClaim("web-data-x7k2p", "p1", nil, 0, 1, 2)
 	c.Annotations = map[string]string{resourceapi.PodResourceClaimAnnotation: "data"}
 	for i, request := range []string{"up-link/fast", "up-link/fast", "down"} {
@@ -173,8 +173,8 @@ func TestEnvironmentOfSeveralVFs(t *testing.T) {
 		r.Request = request
 		r.Device = deviceName(i)
 	}
-	w.api.add(c)
-	env, _ := w.edits(t, c)
+	tn.api.add(c)
+	env, _ := tn.edits(t, c)
 	two := string(vf0 + "," + kerneltest.VFAddr(pf, 1))
 	expect(t, "environment", []string{
 		"PCIDEVICE_NETWORKDRIVER_CILIUM_IO_SRIOV_POOL=" + two + "," + string(kerneltest.VFAddr(pf, 2)), "PCIDEVICE_DATA_UP_LINK=" + two,

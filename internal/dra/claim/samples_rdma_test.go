@@ -15,21 +15,21 @@ import (
 func TestRecoverRDMAClaimsFromVersion1(t *testing.T) {
 	for sample, count := range map[string]int{"rdma": 1, "rdma-shared": 2} {
 		t.Run(sample, func(t *testing.T) {
-			w := newRDMANode(t)
+			tn := newRDMANode(t)
 			var claims []*resourceapi.ResourceClaim
 			for n := range count {
-				claims = append(claims, w.claimOf(n+1, hcaName, count > 1))
+				claims = append(claims, tn.claimOf(n+1, hcaName, count > 1))
 			}
-			w.dir = t.TempDir()
-			must(t, os.CopyFS(w.dir, os.DirFS("testdata/workloads/v1/"+sample)))
-			w.start(t)
-			expect(t, "allocations", count, len(w.rows.OfDevice(hcaName)))
+			tn.dir = t.TempDir()
+			must(t, os.CopyFS(tn.dir, os.DirFS("testdata/workloads/v1/"+sample)))
+			tn.start(t)
+			expect(t, "allocations", count, len(tn.rows.OfDevice(hcaName)))
 			for _, c := range claims {
-				w.mustPrepare(t, c)
-				expect(t, "nodes", []string{"/dev/infiniband/uverbs0", "/dev/infiniband/rdma_cm"}, w.nodesOf(t, c))
-				must(t, w.unprepare(t, c))
+				tn.mustPrepare(t, c)
+				expect(t, "nodes", []string{"/dev/infiniband/uverbs0", "/dev/infiniband/rdma_cm"}, tn.nodesOf(t, c))
+				must(t, tn.unprepare(t, c))
 			}
-			expect(t, "allocations after the release", 0, len(w.rows.OfDevice(hcaName)))
+			expect(t, "allocations after the release", 0, len(tn.rows.OfDevice(hcaName)))
 		})
 	}
 }

@@ -33,11 +33,11 @@ func TestReleaseFromVersion1(t *testing.T) {
 			before := m.Snapshot()
 			must(t, m.SetVF(pf, 0, kernel.VFChange{VLAN: new(1001), QoS: new(0)}))
 			m.ChangeLink(host(), "ens1f0v0", func(l *kernel.Link) { l.Name = "sriov0" })
-			w := &testNode{rig: &rig{dir: t.TempDir(), boot: "boot-1", api: newCluster()}, kernel: m}
+			tn := &testNode{rig: &rig{dir: t.TempDir(), boot: "boot-1", api: newCluster()}, kernel: m}
 			vf := vfClaim()
 			link := dummyClaim("c2", "p1", "1")
 			if source == "records" {
-				must(t, os.CopyFS(w.dir, os.DirFS("testdata/state/v1")))
+				must(t, os.CopyFS(tn.dir, os.DirFS("testdata/state/v1")))
 				m.AddLink(host(), kernel.Link{Name: "dummy1", Kind: "dummy", AltNames: []string{"weft-e1bf8472-dummy"}})
 			} else {
 				data, err := os.ReadFile("testdata/state/v1/status.json")
@@ -50,12 +50,12 @@ func TestReleaseFromVersion1(t *testing.T) {
 				must(t, err)
 				m.AddLink(host(), kernel.Link{Name: "dummy1", Kind: "dummy", MAC: mac})
 			}
-			w.api.add(vf, link)
-			w.start(t)
-			if rows := w.rows.OfPod("uid-p1"); len(rows) != 2 {
+			tn.api.add(vf, link)
+			tn.start(t)
+			if rows := tn.rows.OfPod("uid-p1"); len(rows) != 2 {
 				t.Fatalf("recovered %v, want two devices", rows)
 			}
-			must(t, errors.Join(w.unprepare(t, vf), w.unprepare(t, link)))
+			must(t, errors.Join(tn.unprepare(t, vf), tn.unprepare(t, link)))
 			if diff := cmp.Diff(before, m.Snapshot()); diff != "" {
 				t.Errorf("host (-want +got):\n%s", diff)
 			}

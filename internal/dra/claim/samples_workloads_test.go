@@ -35,21 +35,21 @@ func TestReleaseWorkloadsFromVersion1(t *testing.T) {
 			if sample == "checked-mac" {
 				m.ChangeFunction(pf, func(f *pci.Function) { f.Driver = "mlx5_core" })
 			}
-			w := newTestNode(t, m)
+			tn := newTestNode(t, m)
 			ns := m.AddNamespace("/run/netns/s1")
 			before := m.Snapshot()
-			claim := w.claim(c.device, c.parameters)
+			claim := tn.claim(c.device, c.parameters)
 			// This brings the host into the recorded state. Only the sample then says how to restore it.
-			w.mustPrepare(t, claim)
-			must(t, w.attach(t, ns))
+			tn.mustPrepare(t, claim)
+			must(t, tn.attach(t, ns))
 			if sample == "host-nic" {
 				m.ChangeLink(ns, "net1", func(l *kernel.Link) { l.Flags = kernel.LinkFlags{} })
 			}
-			w.dir = t.TempDir()
-			must(t, os.CopyFS(w.dir, os.DirFS("testdata/workloads/v1/"+sample)))
-			recordInThisBoot(t, filepath.Join(w.dir, statedir.Handovers))
-			w.start(t)
-			must(t, w.unprepare(t, claim))
+			tn.dir = t.TempDir()
+			must(t, os.CopyFS(tn.dir, os.DirFS("testdata/workloads/v1/"+sample)))
+			recordInThisBoot(t, filepath.Join(tn.dir, statedir.Handovers))
+			tn.start(t)
+			must(t, tn.unprepare(t, claim))
 			expect(t, "host", before, m.Snapshot())
 		})
 	}

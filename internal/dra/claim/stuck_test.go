@@ -19,53 +19,53 @@ import (
 
 func TestUnusableVFsAreWithheld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTestNode(t, newHost(t))
-		w.given(t)
+		tn := newTestNode(t, newHost(t))
+		tn.given(t)
 		wait(time.Second)
-		expect(t, "problems with a VF in its pod", "[]", w.withheld(t))
-		w.kernel.ChangeLink(host(), "ens1f0v1", func(l *kernel.Link) { l.Master = "br0" })
-		must(t, w.kernel.Unbind(kerneltest.VFAddr(pf, 2)))
+		expect(t, "problems with a VF in its pod", "[]", tn.withheld(t))
+		tn.kernel.ChangeLink(host(), "ens1f0v1", func(l *kernel.Link) { l.Master = "br0" })
+		must(t, tn.kernel.Unbind(kerneltest.VFAddr(pf, 2)))
 		wait(time.Second)
-		expectText(t, w.withheld(t), "is a port of br0")
-		expectText(t, w.withheld(t), "has no driver")
-		w.kernel.ChangeLink(host(), "ens1f0v1", func(l *kernel.Link) { l.Master = "" })
-		must(t, w.kernel.Bind(kerneltest.VFAddr(pf, 2), "igbvf"))
+		expectText(t, tn.withheld(t), "is a port of br0")
+		expectText(t, tn.withheld(t), "has no driver")
+		tn.kernel.ChangeLink(host(), "ens1f0v1", func(l *kernel.Link) { l.Master = "" })
+		must(t, tn.kernel.Bind(kerneltest.VFAddr(pf, 2), "igbvf"))
 		wait(time.Second)
-		expect(t, "problems", "[]", w.withheld(t))
+		expect(t, "problems", "[]", tn.withheld(t))
 	})
 }
 
 func TestUnprepareEndsInBoundedTime(t *testing.T) {
 	for _, parameters := range []string{linkParameters, vfioParameters} {
 		synctest.Test(t, func(t *testing.T) {
-			w := newTestNode(t, equippedHost(t))
-			before := w.kernel.Snapshot()
-			c := w.claim(deviceName(0), parameters)
-			w.mustPrepare(t, c)
-			held := w.kernel.AddNamespace("/run/netns/held")
+			tn := newTestNode(t, equippedHost(t))
+			before := tn.kernel.Snapshot()
+			c := tn.claim(deviceName(0), parameters)
+			tn.mustPrepare(t, c)
+			held := tn.kernel.AddNamespace("/run/netns/held")
 			closed := make(chan struct{})
 			if parameters == vfioParameters {
-				w.kernel.Block("Unbind", closed) // a process has the device open
+				tn.kernel.Block("Unbind", closed) // a process has the device open
 			} else {
-				w.moveVF(t, host(), held)
+				tn.moveVF(t, host(), held)
 			}
-			expectText(t, w.unprepare(t, c), "stop any process")
+			expectText(t, tn.unprepare(t, c), "stop any process")
 			wait(releaseGrace)
-			must(t, w.unprepare(t, c))
-			expectText(t, w.api.texts(), "DeviceWithheld")
-			expectText(t, w.withheld(t), "could not be restored after claim default/c1")
+			must(t, tn.unprepare(t, c))
+			expectText(t, tn.api.texts(), "DeviceWithheld")
+			expectText(t, tn.withheld(t), "could not be restored after claim default/c1")
 			if parameters == linkParameters {
-				w.start(t)
-				expectText(t, w.withheld(t), "could not be restored")
+				tn.start(t)
+				expectText(t, tn.withheld(t), "could not be restored")
 			}
 			close(closed)
-			w.kernel.DestroyNamespace(held.Path)
-			w.api.remove(c)
-			go w.Run(t.Context())
+			tn.kernel.DestroyNamespace(held.Path)
+			tn.api.remove(c)
+			go tn.Run(t.Context())
 			wait(lastPause)
-			expect(t, "problems", "[]", w.withheld(t))
-			expect(t, "host", before, w.kernel.Snapshot())
-			w.expectClean(t)
+			expect(t, "problems", "[]", tn.withheld(t))
+			expect(t, "host", before, tn.kernel.Snapshot())
+			tn.expectClean(t)
 		})
 	}
 }
@@ -73,54 +73,54 @@ func TestUnprepareEndsInBoundedTime(t *testing.T) {
 // A VF that was recreated under a running pod returns to it, also if the agent dies meanwhile.
 func TestRecreatedVFReturnsToPod(t *testing.T) {
 	for n, killed := 0, true; killed; n++ {
-		w := newTestNode(t, newHost(t))
-		ns := w.kernel.AddNamespace("/run/netns/s1")
-		w.mustPrepare(t, w.claim(deviceName(0), linkParameters))
-		must(t, w.attach(t, ns))
-		running := w.kernel.Snapshot()
-		must(t, errors.Join(w.kernel.SetNumVFs(pf, 0), w.kernel.SetNumVFs(pf, vfs)))
-		killed = w.killAt(t, n, func() { _ = w.attach(t, ns) })
-		must(t, w.attach(t, ns))
-		expect(t, fmt.Sprint("after a kill at step ", n), running, w.kernel.Snapshot())
+		tn := newTestNode(t, newHost(t))
+		ns := tn.kernel.AddNamespace("/run/netns/s1")
+		tn.mustPrepare(t, tn.claim(deviceName(0), linkParameters))
+		must(t, tn.attach(t, ns))
+		running := tn.kernel.Snapshot()
+		must(t, errors.Join(tn.kernel.SetNumVFs(pf, 0), tn.kernel.SetNumVFs(pf, vfs)))
+		killed = tn.killAt(t, n, func() { _ = tn.attach(t, ns) })
+		must(t, tn.attach(t, ns))
+		expect(t, fmt.Sprint("after a kill at step ", n), running, tn.kernel.Snapshot())
 	}
 }
 
 func TestFirstPodOfSharedClaimRuns(t *testing.T) {
-	w := newTestNode(t, newHost(t))
-	c := w.claim(deviceName(0), "")
+	tn := newTestNode(t, newHost(t))
+	c := tn.claim(deviceName(0), "")
 	for _, step := range []struct {
 		pods []string
 		want types.UID
 	}{{[]string{"p1", "p2"}, "uid-p1"}, {[]string{"p2", "p1"}, "uid-p1"}, {[]string{"p2", "p3"}, "uid-p2"}} {
-		w.api.share(c, step.pods...)
-		w.mustPrepare(t, c)
-		expect(t, fmt.Sprint("holder among ", step.pods), step.want, w.rows.OfClaim(c.UID)[0].PodUID)
+		tn.api.share(c, step.pods...)
+		tn.mustPrepare(t, c)
+		expect(t, fmt.Sprint("holder among ", step.pods), step.want, tn.rows.OfClaim(c.UID)[0].PodUID)
 	}
 }
 
 func TestPrepareWaitsForResetAndRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTestNode(t, newHost(t))
-		w.kernel.Fail("SetVF", syscall.EAGAIN, 3)
-		first, _ := w.given(t)
+		tn := newTestNode(t, newHost(t))
+		tn.kernel.Fail("SetVF", syscall.EAGAIN, 3)
+		first, _ := tn.given(t)
 		next := vfClaim()
 		next.Name, next.UID = "c2", "uid-c2"
-		w.api.add(next)
-		w.freeing = func() { wait(time.Second) }
+		tn.api.add(next)
+		tn.freeing = func() { wait(time.Second) }
 		done := make(chan error, 1)
-		go func() { done <- w.unprepare(t, first) }()
+		go func() { done <- tn.unprepare(t, first) }()
 		synctest.Wait()
-		w.mustPrepare(t, next)
+		tn.mustPrepare(t, next)
 		must(t, <-done)
 	})
 }
 
 func TestVLANInSwitchdevMode(t *testing.T) {
-	w := newTestNode(t, newHost(t))
-	w.kernel.Switchdev(pf)
-	c := w.claim(deviceName(0), `{"vlan":5}`)
-	expectText(t, w.prepare(t, c)[c.UID].Err, "put the PF in legacy mode")
-	w.expectClean(t)
+	tn := newTestNode(t, newHost(t))
+	tn.kernel.Switchdev(pf)
+	c := tn.claim(deviceName(0), `{"vlan":5}`)
+	expectText(t, tn.prepare(t, c)[c.UID].Err, "put the PF in legacy mode")
+	tn.expectClean(t)
 }
 
 func TestNothingPassesToTheNextPod(t *testing.T) {
@@ -130,9 +130,9 @@ func TestNothingPassesToTheNextPod(t *testing.T) {
 			if source == "Cilium's status" { // which does not save the previous VLAN
 				m = newHost(t)
 			}
-			w := newTestNode(t, m)
+			tn := newTestNode(t, m)
 			before := m.Snapshot()
-			c, ns := w.given(t)
+			c, ns := tn.given(t)
 			m.ChangeLink(ns, "sriov0", func(l *kernel.Link) {
 				l.MAC = mac(9)
 				l.Flags = kernel.LinkFlags{Promisc: true, NoARP: true}
@@ -140,18 +140,18 @@ func TestNothingPassesToTheNextPod(t *testing.T) {
 			m.DestroyNamespace(ns.Path)
 			if source == "Cilium's status" {
 				c = preparedByCilium("c1", "p1", `{"Manager":"sr-iov","Dev":{"Addr":"0000:03:10.0","KernelIfaceName":"ens1f0v0"},"Config":{"vlan":1001}}`, 0)
-				w.api.add(c)
+				tn.api.add(c)
 			}
 			if source != "journal" {
-				w.api.set(func() { clear(w.api.pods) })
-				w.dir = t.TempDir()
-				w.start(t)
+				tn.api.set(func() { clear(tn.api.pods) })
+				tn.dir = t.TempDir()
+				tn.start(t)
 			}
 			for range 2 {
-				must(t, w.unprepare(t, c))
+				must(t, tn.unprepare(t, c))
 				expect(t, "host", before, m.Snapshot())
 			}
-			w.expectClean(t)
+			tn.expectClean(t)
 		})
 	}
 }
@@ -159,15 +159,15 @@ func TestNothingPassesToTheNextPod(t *testing.T) {
 // Neither a pod nor an Unprepare leads to this claim, and its status disappears.
 func TestAbandonedClaimIsRestored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTestNode(t, newHost(t))
-		before := w.kernel.Snapshot()
-		must(t, w.kernel.SetVF(pf, 0, kernel.VFChange{VLAN: new(1001)}))
-		w.AdoptAbandoned(preparedByCilium("c1", "p1", `{"Manager":"sr-iov","Dev":{"Addr":"0000:03:10.0","KernelIfaceName":"ens1f0v0"},"Config":{"vlan":1001}}`, 0), driver)
-		go w.Run(t.Context())
+		tn := newTestNode(t, newHost(t))
+		before := tn.kernel.Snapshot()
+		must(t, tn.kernel.SetVF(pf, 0, kernel.VFChange{VLAN: new(1001)}))
+		tn.AdoptAbandoned(preparedByCilium("c1", "p1", `{"Manager":"sr-iov","Dev":{"Addr":"0000:03:10.0","KernelIfaceName":"ens1f0v0"},"Config":{"vlan":1001}}`, 0), driver)
+		go tn.Run(t.Context())
 		wait(time.Second)
-		expect(t, "reserved devices", 1, len(w.rows.Allocations()))
+		expect(t, "reserved devices", 1, len(tn.rows.Allocations()))
 		wait(2 * orphanGrace)
-		expect(t, "host", before, w.kernel.Snapshot())
-		w.expectClean(t)
+		expect(t, "host", before, tn.kernel.Snapshot())
+		tn.expectClean(t)
 	})
 }

@@ -33,52 +33,52 @@ func (cl *cluster) share(c *resourceapi.ResourceClaim, pods ...string) {
 
 // A shared claim moves to the next pod with its settings, and the transfer survives a restart.
 func TestPassOn(t *testing.T) {
-	w := newTestNode(t, newHost(t))
+	tn := newTestNode(t, newHost(t))
 	c := vfClaim()
-	w.api.add(c)
-	w.mustPrepare(t, c)
+	tn.api.add(c)
+	tn.mustPrepare(t, c)
 	first := c.Status.ReservedFor[0].UID
-	w.kernel.AddNamespace("/run/netns/s1")
-	if _, err := w.handover.Attach(t.Context(), handover.Sandbox{PodUID: string(first), ID: "s1", Namespace: "/run/netns/s1"}); err != nil {
+	tn.kernel.AddNamespace("/run/netns/s1")
+	if _, err := tn.handover.Attach(t.Context(), handover.Sandbox{PodUID: string(first), ID: "s1", Namespace: "/run/netns/s1"}); err != nil {
 		t.Fatal(err)
 	}
 
 	pass := func() {
 		t.Helper()
-		w.PassOn(nameOfClaim(c), c.UID, first, "uid-p2")
-		w.remote.process(t.Context(), passKey(c.UID))
+		tn.PassOn(nameOfClaim(c), c.UID, first, "uid-p2")
+		tn.remote.process(t.Context(), passKey(c.UID))
 	}
 	for _, pods := range [][]string{{"p1"}, {"p1", "p2"}, {}} { // not reserved for p2, or still reserved for p1
-		w.api.share(c, pods...)
+		tn.api.share(c, pods...)
 		pass()
-		if rows := w.rows.OfPod(first); len(rows) != 1 {
+		if rows := tn.rows.OfPod(first); len(rows) != 1 {
 			t.Fatalf("reserved for %v: rows of the first pod: %v", pods, rows)
 		}
 	}
 
-	w.api.share(c, "p2")
+	tn.api.share(c, "p2")
 	pass()
 	pass()
-	w.start(t)
-	if rows := w.rows.OfPod("uid-p2"); len(rows) != 1 || len(w.rows.Allocations()) != 1 {
-		t.Fatalf("rows: %v", w.rows.Allocations())
+	tn.start(t)
+	if rows := tn.rows.OfPod("uid-p2"); len(rows) != 1 || len(tn.rows.Allocations()) != 1 {
+		t.Fatalf("rows: %v", tn.rows.Allocations())
 	}
 
-	w.kernel.AddNamespace("/run/netns/s2")
-	if _, err := w.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-p2", ID: "s2", Namespace: "/run/netns/s2"}); err != nil {
+	tn.kernel.AddNamespace("/run/netns/s2")
+	if _, err := tn.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-p2", ID: "s2", Namespace: "/run/netns/s2"}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := w.kernel.Link(kernel.Namespace{Path: "/run/netns/s2"}, "sriov0"); err != nil {
+	if _, err := tn.kernel.Link(kernel.Namespace{Path: "/run/netns/s2"}, "sriov0"); err != nil {
 		t.Error(err)
 	}
-	if vf, err := w.kernel.VF(pf, 0); err != nil || vf.VLAN != 1001 {
+	if vf, err := tn.kernel.VF(pf, 0); err != nil || vf.VLAN != 1001 {
 		t.Errorf("VF() = %+v, %v; want VLAN 1001", vf, err)
 	}
 
-	if err := w.unprepare(t, c); err != nil {
+	if err := tn.unprepare(t, c); err != nil {
 		t.Fatal(err)
 	}
-	if vf, err := w.kernel.VF(pf, 0); err != nil || vf.VLAN != 0 {
+	if vf, err := tn.kernel.VF(pf, 0); err != nil || vf.VLAN != 0 {
 		t.Errorf("freed: %+v, %v", vf, err)
 	}
 }

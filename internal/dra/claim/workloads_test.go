@@ -160,30 +160,30 @@ func TestKillAtEveryKernelStep(t *testing.T) {
 			bubble(t, fmt.Sprint(name, " ", []string{"prepare", "attach", "unprepare"}[stage]), func(t *testing.T) {
 				t.Helper()
 				for n, killed := 0, true; killed; n++ {
-					w := newTestNode(t, equippedHost(t))
-					w.kernel.ExclusiveRDMA()
-					ns := w.kernel.AddNamespace("/run/netns/s1")
-					before := w.kernel.Snapshot()
-					claim := w.claim(c.device, c.parameters)
+					tn := newTestNode(t, equippedHost(t))
+					tn.kernel.ExclusiveRDMA()
+					ns := tn.kernel.AddNamespace("/run/netns/s1")
+					before := tn.kernel.Snapshot()
+					claim := tn.claim(c.device, c.parameters)
 					for i, call := range []func() error{
-						func() error { return w.prepare(t, claim)[claim.UID].Err },
-						func() error { return w.attach(t, ns) },
-						func() error { return w.unprepare(t, claim) },
+						func() error { return tn.prepare(t, claim)[claim.UID].Err },
+						func() error { return tn.attach(t, ns) },
+						func() error { return tn.unprepare(t, claim) },
 					} {
 						if i == stage {
-							killed = w.killAt(t, n, func() { _ = call() })
+							killed = tn.killAt(t, n, func() { _ = call() })
 							wait(time.Second) // for discovery
 						}
 						must(t, call())
 						if i == 1 {
-							expectText(t, w.kernel.Snapshot()[c.object], c.want)
-							w.misuseLink(t, ns)
+							expectText(t, tn.kernel.Snapshot()[c.object], c.want)
+							tn.misuseLink(t, ns)
 						}
 					}
-					expect(t, fmt.Sprint("host after a kill at step ", n), before, w.kernel.Snapshot())
-					rdma, _ := w.kernel.RDMA(vf0)
+					expect(t, fmt.Sprint("host after a kill at step ", n), before, tn.kernel.Snapshot())
+					rdma, _ := tn.kernel.RDMA(vf0)
 					expect(t, "RDMA device on the host", "mlx5_1", rdma.Name)
-					w.expectClean(t)
+					tn.expectClean(t)
 				}
 			})
 		}
@@ -192,20 +192,20 @@ func TestKillAtEveryKernelStep(t *testing.T) {
 
 func TestAddresses(t *testing.T) {
 	for _, byCNI := range []bool{false, true} {
-		w := newTestNode(t, newHost(t))
-		c := w.claim(deviceName(0), linkParameters)
-		ns := w.kernel.AddNamespace("/run/netns/s1")
-		w.mustPrepare(t, c)
+		tn := newTestNode(t, newHost(t))
+		c := tn.claim(deviceName(0), linkParameters)
+		ns := tn.kernel.AddNamespace("/run/netns/s1")
+		tn.mustPrepare(t, c)
 		if byCNI {
-			w.moveVF(t, host(), ns)
+			tn.moveVF(t, host(), ns)
 		}
-		must(t, w.attach(t, ns))
-		expectText(t, w.kernel.Snapshot()["link /run/netns/s1 net1"], "addrs=[192.0.2.10/24 2001:db8::10/64]")
+		must(t, tn.attach(t, ns))
+		expectText(t, tn.kernel.Snapshot()["link /run/netns/s1 net1"], "addrs=[192.0.2.10/24 2001:db8::10/64]")
 		expect(t, "networkData", &resourceapi.NetworkDeviceData{
 			InterfaceName: "net1", HardwareAddress: "02:00:00:00:00:07", IPs: []string{"192.0.2.10/24", "2001:db8::10/64"},
-		}, w.api.devices(c)[0].NetworkData)
-		w.moveVF(t, ns, w.kernel.AddNamespace("/run/netns/inner"))
-		if err := w.attach(t, ns); !errors.Is(err, handover.ErrLinkLeft) {
+		}, tn.api.devices(c)[0].NetworkData)
+		tn.moveVF(t, ns, tn.kernel.AddNamespace("/run/netns/inner"))
+		if err := tn.attach(t, ns); !errors.Is(err, handover.ErrLinkLeft) {
 			t.Errorf("after the pod moved its link: %v", err)
 		}
 	}
@@ -234,50 +234,50 @@ func TestRejectedBeforeAnyChange(t *testing.T) {
 		"mtu 127: eth1 supports only 128 to 1500":     {"nic-eth1", "sriov-pool", `{}`, `{"mtu":127}`},
 		"interfaceSysctlIPv4: typo is not":            {deviceName(0), "sriov-pool", `{"vlan":5}`, `{"interfaceSysctlIPv4":{"typo":"1"}}`},
 	} {
-		w := newTestNode(t, equippedHost(t))
-		w.kernel.Fail("CheckSysctl typo", fs.ErrNotExist)
-		claim := w.claim(c.device, c.parameters)
-		calls := w.kernel.Calls()
+		tn := newTestNode(t, equippedHost(t))
+		tn.kernel.Fail("CheckSysctl typo", fs.ErrNotExist)
+		claim := tn.claim(c.device, c.parameters)
+		calls := tn.kernel.Calls()
 		claim.Status.Allocation.Devices.Results[0].Pool = "n1/" + c.pool
 		addConfig(claim, fromClass, driver, c.class)
-		w.api.add(claim)
-		expectText(t, w.prepare(t, claim)[claim.UID].Err, want)
-		expect(t, "kernel calls", calls, w.kernel.Calls())
-		w.expectClean(t)
+		tn.api.add(claim)
+		expectText(t, tn.prepare(t, claim)[claim.UID].Err, want)
+		expect(t, "kernel calls", calls, tn.kernel.Calls())
+		tn.expectClean(t)
 	}
 }
 
 func TestSafeValuesNeedNoPermission(t *testing.T) {
-	w := newTestNode(t, newHost(t))
-	must(t, w.kernel.SetVF(pf, 0, kernel.VFChange{Trust: new(true), Spoof: new(false)}))
-	claim := w.claim(deviceName(0), `{"trust":"off","spoofchk":"on"}`)
+	tn := newTestNode(t, newHost(t))
+	must(t, tn.kernel.SetVF(pf, 0, kernel.VFChange{Trust: new(true), Spoof: new(false)}))
+	claim := tn.claim(deviceName(0), `{"trust":"off","spoofchk":"on"}`)
 	claim.Status.Allocation.Devices.Results[0].Pool = "n1/other"
-	w.api.add(claim)
-	w.mustPrepare(t, claim)
-	expectText(t, w.kernel.Snapshot()["vf "+string(vf0)], "trust=false spoof=true")
+	tn.api.add(claim)
+	tn.mustPrepare(t, claim)
+	expectText(t, tn.kernel.Snapshot()["vf "+string(vf0)], "trust=false spoof=true")
 }
 
 func TestVFIOClaim(t *testing.T) {
-	w := newTestNode(t, equippedHost(t))
-	c := w.claim(deviceName(0), vfioParameters)
-	env, nodes := w.edits(t, c)
+	tn := newTestNode(t, equippedHost(t))
+	c := tn.claim(deviceName(0), vfioParameters)
+	env, nodes := tn.edits(t, c)
 	expect(t, "environment", []string{"PCIDEVICE_NETWORKDRIVER_CILIUM_IO_SRIOV_POOL=0000:03:10.0", "PCIDEVICE_C1_NET0=0000:03:10.0"}, env)
 	expect(t, "nodes", []string{"/dev/vfio/vfio", "/dev/vfio/7", "/dev/vhost-net", "/dev/net/tun"}, nodes)
 
-	w.kernel = equippedHost(t)
-	w.boot = "boot-2"
-	w.kernel.ChangeFunction(vf0, func(f *pci.Function) {
+	tn.kernel = equippedHost(t)
+	tn.boot = "boot-2"
+	tn.kernel.ChangeFunction(vf0, func(f *pci.Function) {
 		f.IOMMUGroup = "0"
 		f.NoIOMMU = true
 	})
-	before := w.kernel.Snapshot()
-	w.start(t)
-	expectText(t, w.kernel.Snapshot()["function "+string(vf0)], "vfio-pci")
-	_, nodes = w.edits(t, c)
+	before := tn.kernel.Snapshot()
+	tn.start(t)
+	expectText(t, tn.kernel.Snapshot()["function "+string(vf0)], "vfio-pci")
+	_, nodes = tn.edits(t, c)
 	expect(t, "group after the reboot", "/dev/vfio/noiommu-0", nodes[1])
-	must(t, w.unprepare(t, c))
-	expect(t, "host", before, w.kernel.Snapshot())
-	if _, err := os.Stat(w.cdiPath(c.UID)); err == nil {
+	must(t, tn.unprepare(t, c))
+	expect(t, "host", before, tn.kernel.Snapshot())
+	if _, err := os.Stat(tn.cdiPath(c.UID)); err == nil {
 		t.Error("the CDI spec was not removed")
 	}
 }
@@ -287,98 +287,98 @@ func TestVFIOClaim(t *testing.T) {
 func TestPreboundVFIO(t *testing.T) {
 	m := equippedHost(t)
 	must(t, m.Rebind(vf0, "vfio-pci"))
-	w := newTestNode(t, m)
+	tn := newTestNode(t, m)
 	before := m.Snapshot()
-	c := w.claim(deviceName(0), "")
-	w.mustPrepare(t, c)
-	w.kernel = equippedHost(t)
-	w.boot = "boot-2"
-	w.start(t)
-	expectText(t, w.Ready("uid-p1"), "no longer bound to vfio-pci")
-	must(t, w.kernel.Rebind(vf0, "vfio-pci"))
-	w.mustPrepare(t, c)
-	must(t, w.kernel.SetVF(pf, 0, kernel.VFChange{MAC: mac(9)}))
-	must(t, w.unprepare(t, c))
-	expect(t, "host", before, w.kernel.Snapshot())
+	c := tn.claim(deviceName(0), "")
+	tn.mustPrepare(t, c)
+	tn.kernel = equippedHost(t)
+	tn.boot = "boot-2"
+	tn.start(t)
+	expectText(t, tn.Ready("uid-p1"), "no longer bound to vfio-pci")
+	must(t, tn.kernel.Rebind(vf0, "vfio-pci"))
+	tn.mustPrepare(t, c)
+	must(t, tn.kernel.SetVF(pf, 0, kernel.VFChange{MAC: mac(9)}))
+	must(t, tn.unprepare(t, c))
+	expect(t, "host", before, tn.kernel.Snapshot())
 }
 
 func TestRDMA(t *testing.T) {
 	for _, exclusive := range []bool{false, true} {
-		w := newTestNode(t, equippedHost(t))
+		tn := newTestNode(t, equippedHost(t))
 		if exclusive {
-			w.kernel.ExclusiveRDMA()
+			tn.kernel.ExclusiveRDMA()
 		}
-		dev, _ := w.rows.Device(deviceName(0))
+		dev, _ := tn.rows.Device(deviceName(0))
 		expect(t, "attribute", new(true), dev.Attributes()["rdma"].BoolValue)
-		c, _ := w.given(t)
-		_, nodes := w.edits(t, c)                                                                              // a repeated Prepare, while the pod has the device
+		c, _ := tn.given(t)
+		_, nodes := tn.edits(t, c)                                                                             // a repeated Prepare, while the pod has the device
 		verbs := map[bool]string{false: "/dev/infiniband/uverbs1", true: "/dev/infiniband/uverbs0"}[exclusive] // a move renumbers it
 		expect(t, "nodes", []string{verbs, "/dev/infiniband/rdma_cm"}, nodes)
-		expectText(t, w.kernel.Snapshot()["link /run/netns/s1 sriov0"], "up=true")
-		onHost, _ := w.kernel.RDMA(vf0)
+		expectText(t, tn.kernel.Snapshot()["link /run/netns/s1 sriov0"], "up=true")
+		onHost, _ := tn.kernel.RDMA(vf0)
 		expect(t, "moved into the pod", exclusive, onHost.Name == "")
 	}
 }
 
 func TestCDISpecFollowsRenumbering(t *testing.T) {
-	w := newTestNode(t, equippedHost(t))
-	c := w.claim(deviceName(0), `{"driver":"vfio-pci"}`)
-	w.mustPrepare(t, c)
-	w.kernel.ChangeFunction(vf0, func(f *pci.Function) { f.IOMMUGroup = "8" })
-	_, err := w.handover.Nodes(t.Context(), "uid-p1")
+	tn := newTestNode(t, equippedHost(t))
+	c := tn.claim(deviceName(0), `{"driver":"vfio-pci"}`)
+	tn.mustPrepare(t, c)
+	tn.kernel.ChangeFunction(vf0, func(f *pci.Function) { f.IOMMUGroup = "8" })
+	_, err := tn.handover.Nodes(t.Context(), "uid-p1")
 	must(t, err)
-	spec, _ := os.ReadFile(w.cdiPath(c.UID))
+	spec, _ := os.ReadFile(tn.cdiPath(c.UID))
 	expectText(t, string(spec), "/dev/vfio/8")
 }
 
 func TestCDISpecFollowsRecreatedVFWithoutHandOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTestNode(t, equippedHost(t))
-		c := w.claim(deviceName(0), vfioParameters)
-		w.mustPrepare(t, c)
-		go w.Run(t.Context())
+		tn := newTestNode(t, equippedHost(t))
+		c := tn.claim(deviceName(0), vfioParameters)
+		tn.mustPrepare(t, c)
+		go tn.Run(t.Context())
 		wait(time.Minute)
-		must(t, errors.Join(w.kernel.SetNumVFs(pf, 0), w.kernel.SetNumVFs(pf, vfs)))
-		w.kernel.ChangeFunction(vf0, func(f *pci.Function) { f.IOMMUGroup = "8" })
+		must(t, errors.Join(tn.kernel.SetNumVFs(pf, 0), tn.kernel.SetNumVFs(pf, vfs)))
+		tn.kernel.ChangeFunction(vf0, func(f *pci.Function) { f.IOMMUGroup = "8" })
 		wait(time.Minute)
-		spec, _ := os.ReadFile(w.cdiPath(c.UID))
+		spec, _ := os.ReadFile(tn.cdiPath(c.UID))
 		expectText(t, string(spec), "/dev/vfio/8")
-		expectText(t, w.kernel.Snapshot()["function "+string(vf0)], "vfio-pci")
+		expectText(t, tn.kernel.Snapshot()["function "+string(vf0)], "vfio-pci")
 	})
 }
 
 func TestPassOnResetsTheDevice(t *testing.T) {
-	w := newTestNode(t, equippedHost(t))
-	c := w.claim(deviceName(0), `{"driver":"vfio-pci","vlan":5}`)
-	w.mustPrepare(t, c)
-	prepared := w.kernel.Snapshot()
-	must(t, w.kernel.SetVF(pf, 0, kernel.VFChange{MAC: mac(9)}))
-	w.kernel.ChangeFunction(vf0, func(f *pci.Function) { f.IOMMUGroup = "8" })
-	must(t, w.passOn(t.Context(), c.UID, "uid-p1", "uid-p2"))
-	expect(t, "host", prepared, w.kernel.Snapshot())
-	spec, _ := os.ReadFile(w.cdiPath(c.UID))
+	tn := newTestNode(t, equippedHost(t))
+	c := tn.claim(deviceName(0), `{"driver":"vfio-pci","vlan":5}`)
+	tn.mustPrepare(t, c)
+	prepared := tn.kernel.Snapshot()
+	must(t, tn.kernel.SetVF(pf, 0, kernel.VFChange{MAC: mac(9)}))
+	tn.kernel.ChangeFunction(vf0, func(f *pci.Function) { f.IOMMUGroup = "8" })
+	must(t, tn.passOn(t.Context(), c.UID, "uid-p1", "uid-p2"))
+	expect(t, "host", prepared, tn.kernel.Snapshot())
+	spec, _ := os.ReadFile(tn.cdiPath(c.UID))
 	expectText(t, string(spec), "/dev/vfio/8")
 }
 
 func TestNICTakenBackByTheHost(t *testing.T) {
-	w := newTestNode(t, equippedHost(t))
-	c := w.claim("nic-eth1", "")
-	ns := w.kernel.AddNamespace("/run/netns/s1")
-	w.mustPrepare(t, c)
-	must(t, w.attach(t, ns))
-	link, err := w.kernel.Link(ns, "eth1")
+	tn := newTestNode(t, equippedHost(t))
+	c := tn.claim("nic-eth1", "")
+	ns := tn.kernel.AddNamespace("/run/netns/s1")
+	tn.mustPrepare(t, c)
+	must(t, tn.attach(t, ns))
+	link, err := tn.kernel.Link(ns, "eth1")
 	must(t, err)
-	_, err = w.kernel.Move(ns, link.Index, host(), "eth1")
+	_, err = tn.kernel.Move(ns, link.Index, host(), "eth1")
 	must(t, err)
-	w.kernel.ChangeLink(host(), "eth1", func(l *kernel.Link) {
+	tn.kernel.ChangeLink(host(), "eth1", func(l *kernel.Link) {
 		l.Up = true
 		l.Master = "br0"
 	})
-	inUse := w.kernel.Snapshot()
+	inUse := tn.kernel.Snapshot()
 	for range 2 { // in the running sandbox, then as a new hand-over
-		expectText(t, w.attach(t, ns), "the host is using the NIC")
-		must(t, w.handover.Detach(t.Context(), "s1"))
+		expectText(t, tn.attach(t, ns), "the host is using the NIC")
+		must(t, tn.handover.Detach(t.Context(), "s1"))
 	}
-	must(t, w.unprepare(t, c))
-	expect(t, "host", inUse, w.kernel.Snapshot())
+	must(t, tn.unprepare(t, c))
+	expect(t, "host", inUse, tn.kernel.Snapshot())
 }
