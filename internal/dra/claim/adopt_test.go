@@ -53,22 +53,14 @@ func TestAdopt(t *testing.T) {
 	assert.Equal(t, "sriov-pool", rows[0].Pool)
 	assert.EqualValues(t, 7, rows[0].Config.VLAN)
 	assert.Equal(t, device.SRIOV, rows[0].Manager)
-	if r.hw.count("setup") != setups {
-		t.Error("Setup ran on a device that is in a pod")
-	}
-	if len(r.rows.OfPod("uid-p4")) != 0 {
-		t.Error("a claim of another node was taken over")
-	}
-	if text := r.api.texts(); !strings.Contains(text, "ResourceClaim c3: NotRecovered") {
-		t.Errorf("events: %s", text)
-	}
+	assert.Equal(t, setups, r.hw.count("setup"), "setups of a device that is in a pod")
+	assert.Empty(t, r.rows.OfPod("uid-p4"), "devices of another node's claim")
+	assert.Contains(t, r.api.texts(), "ResourceClaim c3: NotRecovered")
 
-	if err := r.unprepare(t, good); err != nil || len(r.hw.pod) != 0 || len(r.hw.vlans()) != 0 {
-		t.Errorf("%v, pods %v, VLANs %v", err, r.hw.pod, r.hw.vlans())
-	}
-	if r.api.writes != 0 {
-		t.Error("a status was written")
-	}
+	require.NoError(t, r.unprepare(t, good))
+	assert.Empty(t, r.hw.pod)
+	assert.Empty(t, r.hw.vlans())
+	assert.Zero(t, r.api.writes, "status writes")
 }
 
 // A device that no manager can decode stays reserved.

@@ -91,39 +91,28 @@ func TestPrepareAsSpecified(t *testing.T) {
 	r.api.add(claim)
 
 	result := r.prepare(t, claim)[claim.UID]
-	if result.Err != nil {
-		t.Fatal(result.Err)
-	}
+	require.NoError(t, result.Err)
 	want := []kubeletplugin.Device{{Requests: []string{"net0"}, PoolName: "n1/sriov-pool", DeviceName: vfName(0)}}
 	want[0].Metadata = &kubeletplugin.DeviceMetadata{
 		Attributes:  map[string]resourceapi.DeviceAttribute{"pool": {StringValue: new("sriov-pool")}, "deviceManager": {StringValue: new("sr-iov")}},
 		NetworkData: &resourceapi.NetworkDeviceData{InterfaceName: "sriov0", HardwareAddress: mac(0).String()},
 	}
-	if diff := cmp.Diff(want, result.Devices); diff != "" {
-		t.Error(diff)
-	}
-	if diff := cmp.Diff(map[string]int32{vfName(0): 1001}, r.hw.vlans()); diff != "" {
-		t.Error(diff)
-	}
+	assert.Equal(t, want, result.Devices)
+	assert.Equal(t, map[string]int32{vfName(0): 1001}, r.hw.vlans())
 
 	devices := r.api.devices(claim)
-	if len(devices) != 2 || !equal(devices[0], foreign) {
-		t.Fatalf("status.devices: %+v", devices)
-	}
+	require.Len(t, devices, 2)
+	assert.Equal(t, foreign, devices[0])
 	got := devices[1]
 	data := devices[1].Data
 	got.Data = nil
-	if diff := cmp.Diff(resourceapi.AllocatedDeviceStatus{
+	assert.Empty(t, cmp.Diff(resourceapi.AllocatedDeviceStatus{
 		Driver: driver, Pool: "n1/sriov-pool", Device: vfName(0),
 		Conditions:  []metav1.Condition{{Type: "Ready", Status: "True", Reason: "Ready", Message: "Device is ready", ObservedGeneration: 1}},
 		NetworkData: &resourceapi.NetworkDeviceData{InterfaceName: "sriov0", HardwareAddress: "02:00:00:00:00:00"},
-	}, got, cmpopts.IgnoreTypes(metav1.Time{})); diff != "" {
-		t.Error(diff)
-	}
+	}, got, cmpopts.IgnoreTypes(metav1.Time{})))
 	const wantData = `{"Manager":"sr-iov","Dev":{"Addr":"0000:03:00.2","Driver":"mlx5_core","Vendor":"0x15b3","DeviceID":"0x101e","PFName":"ens1f0","VFID":0,"KernelIfaceName":"ens1f0v0"},"Config":{"podIfName":"sriov0","vlan":1001},"Saved":{"VLAN":0}}`
-	if string(data.Raw) != wantData {
-		t.Errorf("data\n%s\nwant\n%s", data.Raw, wantData)
-	}
+	assert.Equal(t, wantData, string(data.Raw))
 
 	rows := r.rows.OfPod("uid-p1")
 	require.Len(t, rows, 1)
@@ -134,24 +123,17 @@ func TestPrepareAsSpecified(t *testing.T) {
 
 	// A repeated call changes nothing.
 	calls := r.hw.count("setup") + r.hw.count("inspect")
-	writes := r.api.writes
+	assert.Equal(t, 1, r.api.writes, "status writes")
 	r.mustPrepare(t, claim)
-	if now := r.hw.count("setup") + r.hw.count("inspect"); now != calls || r.api.writes != writes || writes != 1 {
-		t.Errorf("a repeat made %d calls and %d writes", now-calls, r.api.writes-writes)
-	}
+	assert.Equal(t, calls, r.hw.count("setup")+r.hw.count("inspect"))
+	assert.Equal(t, 1, r.api.writes, "status writes after a repeat")
 
 	for range 2 {
-		if err := r.unprepare(t, claim); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, r.unprepare(t, claim))
 	}
 	r.clean(t)
-	if len(r.api.devices(claim)) != 2 {
-		t.Error("the status entry was removed; only the API server should do that")
-	}
-	if r.hw.count("return") == 0 {
-		t.Error("the links were not returned to the host first")
-	}
+	assert.Len(t, r.api.devices(claim), 2, "only the API server removes a status entry")
+	assert.NotZero(t, r.hw.count("return"), "returns of the links to the host")
 }
 
 func TestUnprepareRestoresVLAN(t *testing.T) {
@@ -178,9 +160,8 @@ func TestPrepareRollsBack(t *testing.T) {
 		require.ErrorContains(t, err, "request net1: device "+vfName(1), call)
 		require.ErrorContains(t, err, "PF says no", call)
 		r.clean(t)
-		if len(r.api.devices(claim)) != 0 || !strings.Contains(r.api.texts(), "Pod p1: PrepareFailed") {
-			t.Errorf("%s: status %v, events %s", call, r.api.devices(claim), r.api.texts())
-		}
+		assert.Empty(t, r.api.devices(claim), call)
+		assert.Contains(t, r.api.texts(), "Pod p1: PrepareFailed", call)
 		delete(r.hw.fault, call+" "+vfName(1))
 		r.mustPrepare(t, claim)
 	}
@@ -500,7 +481,7 @@ func TestAdminAccessHasNoRow(t *testing.T) {
 	}
 }
 
-func TestReadEntryOfOthers(t *testing.T) { // 1.6
+func TestReadEntryOfOthers(t *testing.T) {
 	const dev = `{"Addr":"0000:03:00.2"}`
 	for data, want := range map[string]device.ManagerType{
 		`{"Manager":"SR-IOV","Dev":` + dev + `}`:                                            device.SRIOV,
@@ -525,11 +506,9 @@ func FuzzReadEntry(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		e := resourceapi.AllocatedDeviceStatus{Device: "d", Data: rawExtension(string(data))}
 		stored, err := readEntry(e)
-		manager := stored.Manager
-		dev := stored.Dev
 		if err == nil {
-			assert.NotEmpty(t, manager)
-			assert.True(t, json.Valid(dev), "json.Valid(dev)")
+			assert.NotEmpty(t, stored.Manager)
+			assert.True(t, json.Valid(stored.Dev), "%s is not JSON", stored.Dev)
 		}
 	})
 }

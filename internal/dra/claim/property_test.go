@@ -11,7 +11,6 @@ import (
 	"maps"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
 	"github.com/stretchr/testify/require"
 	resourceapi "k8s.io/api/resource/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -118,20 +117,15 @@ func TestRandomClaimOperations(t *testing.T) {
 		clear(r.hw.fault)
 		r.api.err = nil
 		for _, c := range m.claims {
-			if _, err := r.Claims.unprepare(t.Context(), c.UID); err != nil {
-				rt.Fatal(err)
-			}
+			_, err := r.Claims.unprepare(t.Context(), c.UID)
+			require.NoError(rt, err)
 		}
 
-		if diff := cmp.Diff(before, r.hw.vlan); diff != "" {
-			rt.Fatalf("the host changed: %s", diff)
-		}
-		if rows := r.rows.Allocations(); len(rows) > 0 {
-			rt.Fatalf("rows are left: %v", rows)
-		}
-		if keys, err := r.records.Keys(); err != nil || len(keys) > 0 {
-			rt.Fatalf("got the records %v and the error %v, want neither", keys, err)
-		}
+		require.Equal(rt, before, r.hw.vlan)
+		require.Empty(rt, r.rows.Allocations())
+		keys, err := r.records.Keys()
+		require.NoError(rt, err)
+		require.Empty(rt, keys)
 		require.Empty(rt, r.reservations.byClaim)
 		require.Empty(rt, r.reservations.notReady)
 	})
