@@ -66,6 +66,7 @@ func TestUnprepareOnAFullDisk(t *testing.T) {
 	if !unlogged(t) {
 		return
 	}
+
 	for name, stopReported := range map[string]bool{"sandbox stop reported": true, "not reported": false} {
 		t.Run(name, func(t *testing.T) {
 			tn := newTestNode(t, newHost(t))
@@ -77,6 +78,7 @@ func TestUnprepareOnAFullDisk(t *testing.T) {
 			if given, err := tn.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-p1", ID: "s1", Namespace: "/run/netns/s1"}); err != nil || len(given) != 2 {
 				t.Fatal(given, err)
 			}
+
 			done := fullDisk(t)
 			if stopReported {
 				if err := tn.handover.Detach(t.Context(), "s1"); err != nil {
@@ -88,6 +90,7 @@ func TestUnprepareOnAFullDisk(t *testing.T) {
 			}
 			done()
 			tn.kernel.DestroyNamespace("/run/netns/s1")
+
 			if d := cmp.Diff(before, tn.kernel.Snapshot()); d != "" {
 				t.Errorf("the host (-before +after):\n%s", d)
 			}

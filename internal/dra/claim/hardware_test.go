@@ -224,6 +224,7 @@ func TestReboundVFNeverChangesItsPool(t *testing.T) {
 					{Name: "vfio", Filter: &v2alpha1.DeviceFilter{Drivers: []string{"vfio-pci"}}},
 				}).Pools["vfio"]))
 			}
+
 			c := tn.claimVFs(2, `{"driver":"vfio-pci"}`)
 			bound := make(chan struct{})
 			tn.kernel.Block("Bind "+string(kerneltest.VFAddr(pf, 1)), bound)
@@ -233,12 +234,14 @@ func TestReboundVFNeverChangesItsPool(t *testing.T) {
 				close(bound)
 			}()
 			tn.mustPrepare(t, c)
+
 			if restart {
 				tn.start(t)
 			}
 			wait(time.Second)
 			must(t, tn.unprepare(t, c))
 			inVFIOPool("after Unprepare")
+
 			must(t, tn.kernel.Rebind(vf0, "vfio-pci"))
 			wait(time.Second)
 			if dev, _ := tn.rows.Device(deviceName(0)); !dev.Matches(&v2alpha1.DeviceFilter{Drivers: []string{"vfio-pci"}}) {

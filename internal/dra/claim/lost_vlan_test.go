@@ -28,6 +28,7 @@ func TestVLANLostWithVFs(t *testing.T) {
 			claim := vfClaim()
 			tn.api.add(claim)
 			tn.mustPrepare(t, claim)
+
 			for _, n := range []int{0, vfs} {
 				if err := tn.kernel.SetNumVFs(pf, n); err != nil {
 					t.Fatal(err)
@@ -37,6 +38,7 @@ func TestVLANLostWithVFs(t *testing.T) {
 			if vf, err := tn.kernel.VF(pf, 0); err != nil || (vf.VLAN == 1001) != (name != "at once") {
 				t.Errorf("before the hand-over: %+v, %v", vf, err)
 			}
+
 			ns := tn.kernel.AddNamespace("/run/netns/s1")
 			if _, err := tn.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-p1", ID: "s1", Namespace: ns.Path}); err != nil {
 				t.Fatal(err)

@@ -47,6 +47,7 @@ func TestUnprepareWithLinkInPod(t *testing.T) {
 			before := tn.kernel.Snapshot()
 			claim, ns := tn.given(t)
 			lose(t, tn, filepath.Join(tn.dir, "handovers", "s1.jsonl"))
+
 			if err := tn.unprepare(t, claim); err == nil {
 				t.Error("Unprepare succeeded while the link is in the pod")
 			}
@@ -56,6 +57,7 @@ func TestUnprepareWithLinkInPod(t *testing.T) {
 			if rows := tn.rows.OfClaim(claim.UID); len(rows) != 1 {
 				t.Errorf("rows are %v", rows)
 			}
+
 			// The kernel returns the link asynchronously, under its pod name.
 			ended := make(chan struct{})
 			go func() {
@@ -67,6 +69,7 @@ func TestUnprepareWithLinkInPod(t *testing.T) {
 				t.Error(err)
 			}
 			<-ended
+
 			if link, err := tn.kernel.LinkOf(host(), kerneltest.VFAddr(pf, 0)); err != nil || link.Name != "ens1f0v0" {
 				t.Errorf("host link is %s, %v", link.Name, err)
 			}

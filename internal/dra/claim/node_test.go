@@ -52,6 +52,7 @@ func newModelNode(t *testing.T) *modelNode {
 		t: t, dir: stateDir(t), kernel: kerneltest.NewHost(), api: newCluster(),
 		prepared: map[types.UID]bool{}, sandboxes: map[int]string{}, attached: map[int]bool{},
 	}
+
 	n.kernel.AddPF(nodePF, "ens1f0", vfs)
 	if err := n.kernel.SetNumVFs(nodePF, vfs); err != nil {
 		t.Fatal(err)
@@ -61,6 +62,7 @@ func newModelNode(t *testing.T) *modelNode {
 			t.Fatal(err)
 		}
 	}
+
 	// Three pods compete for four VFs; two want the same one.
 	for i, devices := range [][]int{{0, 1}, {1, 2}, {3}} {
 		config := map[string]string{}
@@ -74,6 +76,7 @@ func newModelNode(t *testing.T) *modelNode {
 		n.all = append(n.all, c)
 		n.api.add(c)
 	}
+
 	n.start()
 	return n
 }
@@ -217,6 +220,7 @@ func (n *modelNode) check(rt *rapid.T) {
 		}
 		holders[a.DeviceName] = a.ClaimUID
 	}
+
 	for i, c := range n.all {
 		if !n.prepared[c.UID] {
 			continue
@@ -225,6 +229,7 @@ func (n *modelNode) check(rt *rapid.T) {
 			if holders[r.Device] != c.UID {
 				rt.Fatalf("claim %s is prepared, and its device %s is %q's", c.Name, r.Device, holders[r.Device])
 			}
+
 			vf := slices.IndexFunc([]int{0, 1, 2, 3}, func(id int) bool { return deviceName(id) == r.Device })
 			got, err := n.kernel.VF(nodePF, vf)
 			if errors.Is(err, kernel.ErrNoLink) { // the injected fault hit this read
@@ -233,6 +238,7 @@ func (n *modelNode) check(rt *rapid.T) {
 			if err != nil || got.VLAN != 10*(i+1)+j {
 				rt.Fatalf("claim %s is prepared, and VF %d is %+v, %v", c.Name, vf, got, err)
 			}
+
 			if !n.attached[i] {
 				continue
 			}
@@ -294,6 +300,7 @@ func TestRandomNodeOperations(t *testing.T) {
 		n := newModelNode(t)
 		defer func() { n.stop() }()
 		before := n.kernel.Snapshot()
+
 		pod := rapid.IntRange(0, 2)
 		rt.Repeat(map[string]func(*rapid.T){
 			"prepare":   func(rt *rapid.T) { n.prepare(pod.Draw(rt, "pod")) },
@@ -325,6 +332,7 @@ func TestRandomNodeOperations(t *testing.T) {
 			"repair":   func(*rapid.T) { n.clearFaults() },
 			"":         n.check,
 		})
+
 		n.clearFaults()
 		n.kernel.RenamePF(nodePF, "ens1f0")
 		for i, id := range n.sandboxes {
@@ -336,6 +344,7 @@ func TestRandomNodeOperations(t *testing.T) {
 				rt.Fatal(err)
 			}
 		}
+
 		if diff := cmp.Diff(before, n.kernel.Snapshot()); diff != "" {
 			rt.Fatalf("the host (-before +after):\n%s", diff)
 		}

@@ -86,10 +86,12 @@ func TestPlanConfigurations(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			claim := newClaim("c1", "p1", nil, 0, 1)
 			c.edit(claim)
+
 			p, err := planOf(claim, viewOf())
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			var got []v2alpha1.DeviceConfig
 			for _, d := range p.body.Devices {
 				got = append(got, d.Config)
@@ -128,6 +130,7 @@ func TestPlanErrors(t *testing.T) {
 	config := func(text string) func(*resourceapi.ResourceClaim) {
 		return func(c *resourceapi.ResourceClaim) { addConfig(c, fromClaim, driver, text, "net0") }
 	}
+
 	for name, c := range map[string]struct {
 		edit func(*resourceapi.ResourceClaim)
 		want []string // parts of the text
@@ -157,7 +160,9 @@ func TestPlanErrors(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			claim := newClaim("c1", "p1", nil, 0, 1)
 			c.edit(claim)
+
 			_, err := planOf(claim, viewOf(other))
+
 			if err == nil {
 				t.Fatal("got no error")
 			}
@@ -195,6 +200,7 @@ func TestPrepareHostileParameters(t *testing.T) {
 		addConfig(claim, fromClaim, driver, "{"+b.String()[1:]+"}")
 	}
 	r.api.add(claim)
+
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	results, err := r.plugin.PrepareResourceClaims(t.Context(), []*resourceapi.ResourceClaim{claim})
@@ -202,6 +208,7 @@ func TestPrepareHostileParameters(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	err = results[claim.UID].Err
 	if _, ok := errors.AsType[*v2alpha1.ParameterError](err); !ok {
 		t.Fatalf("error is %T", err)

@@ -156,12 +156,14 @@ func TestPrepareRollsBack(t *testing.T) {
 		r.hw.fault[call+" "+vfName(1)] = errors.New("PF says no")
 		claim := newClaim("c1", "p1", map[string]string{"net0": `{"vlan":5}`, "net1": `{"vlan":6}`}, 0, 1)
 		r.api.add(claim)
+
 		err := r.prepare(t, claim)[claim.UID].Err
 		require.ErrorContains(t, err, "request net1: device "+vfName(1), call)
 		require.ErrorContains(t, err, "PF says no", call)
 		r.clean(t)
 		assert.Empty(t, r.api.devices(claim), call)
 		assert.Contains(t, r.api.texts(), "Pod p1: PrepareFailed", call)
+
 		delete(r.hw.fault, call+" "+vfName(1))
 		r.mustPrepare(t, claim)
 	}
@@ -189,6 +191,7 @@ func TestPrepareNamesOfTwoClaims(t *testing.T) {
 		return newClaim("asks", pod, map[string]string{"net0": `{"podIfName":"ens1f0v1"}`}, 0)
 	}
 	keeps := newClaim("keeps", "p1", nil, 1)
+
 	for _, c := range []struct {
 		name          string
 		first, second *resourceapi.ResourceClaim
@@ -202,6 +205,7 @@ func TestPrepareNamesOfTwoClaims(t *testing.T) {
 			r := newRig(t)
 			r.api.add(c.first, c.second)
 			r.mustPrepare(t, c.first)
+
 			err := r.prepare(t, c.second)[c.second.UID].Err
 			if (err == nil) != (c.want == "") || err != nil && !strings.HasPrefix(err.Error(), c.want) {
 				t.Fatalf("got %v", err)
@@ -209,6 +213,7 @@ func TestPrepareNamesOfTwoClaims(t *testing.T) {
 			if c.want == "" {
 				return
 			}
+
 			if n := r.hw.count("inspect"); n != 1 {
 				t.Errorf("%d devices were inspected", n)
 			}
@@ -386,6 +391,7 @@ func TestConcurrentPrepares(t *testing.T) {
 		}
 		r.api.add(claims...)
 		r.api.set(func() { r.api.latency = time.Second })
+
 		start := time.Now()
 		done := make(chan bool)
 		go func() {
@@ -393,12 +399,14 @@ func TestConcurrentPrepares(t *testing.T) {
 			close(done)
 		}()
 		synctest.Wait() // all are waiting for the API server
+
 		if err := r.unprepare(t, free); err != nil {
 			t.Error(err)
 		}
 		if took := time.Since(start); took > 0 {
 			t.Errorf("an Unprepare waited for %s", took)
 		}
+
 		<-done
 		if took := time.Since(start); took > time.Second {
 			t.Errorf("%d claims took %s", len(claims), took)

@@ -57,6 +57,7 @@ func TestCrashAtEveryStepOfPrepare(t *testing.T) {
 			r := newRig(t)
 			r.hw.vlan[vfName(1)] = 77
 			r.api.add(claim)
+
 			ended := r.crashing(steps, func() { _, _ = r.Claims.prepare(t.Context(), claim, driver) })
 			r.start(t)
 			if again {
@@ -68,6 +69,7 @@ func TestCrashAtEveryStepOfPrepare(t *testing.T) {
 					t.Errorf("step %d: status %v after %d writes", steps, r.api.devices(claim), r.api.writes)
 				}
 			}
+
 			r.api.remove(claim)
 			if err := r.unprepare(t, claim); err != nil {
 				t.Errorf("step %d: %v", steps, err)
@@ -77,6 +79,7 @@ func TestCrashAtEveryStepOfPrepare(t *testing.T) {
 			}
 			r.hw.vlan[vfName(1)] = 0
 			r.clean(t)
+
 			if !ended && !again {
 				if steps < 8 {
 					t.Errorf("only %d steps", steps)
@@ -188,6 +191,7 @@ func TestRebootBeforeTheDeviceIsThere(t *testing.T) {
 		claim := basicClaim()
 		r.api.add(claim)
 		r.mustPrepare(t, claim)
+
 		r.boot = "boot-2"
 		clear(r.hw.vlan)
 		for _, call := range []string{"inspect", "setup"} { // across two restarts
@@ -205,6 +209,7 @@ func TestRebootBeforeTheDeviceIsThere(t *testing.T) {
 				t.Errorf("%s: the device is given to another claim", call)
 			}
 		}
+
 		go r.Run(t.Context())
 		wait(10 * time.Second)
 		r.hw.set(func() { clear(r.hw.fault) })
@@ -213,6 +218,7 @@ func TestRebootBeforeTheDeviceIsThere(t *testing.T) {
 		if err := r.Ready("uid-p1"); err != nil || r.hw.vlans()[vfName(0)] != 1001 {
 			t.Errorf("%v, VLANs %v", err, r.hw.vlans())
 		}
+
 		if err := r.unprepare(t, claim); err != nil {
 			t.Error(err)
 		}
@@ -227,6 +233,7 @@ func TestRecordDoesNotGrow(t *testing.T) {
 		claim := newClaim("c1", "p1", map[string]string{"net0": `{"vlan":5}`, "net1": `{"vlan":6}`}, 0, 1)
 		r.api.add(claim)
 		r.mustPrepare(t, claim)
+
 		size := func() int64 {
 			info, err := os.Stat(filepath.Join(r.dir, statedir.Devices, "uid-c1.jsonl"))
 			if err != nil {
@@ -244,6 +251,7 @@ func TestRecordDoesNotGrow(t *testing.T) {
 				t.Errorf("%s: record grew by %d bytes from %d in %d calls", call, after-before, before, again)
 			}
 		}
+
 		r.boot = "boot-2"
 		clear(r.hw.vlan)
 		r.hw.set(func() { r.hw.fault["setup "+vfName(1)] = errors.New("no VF yet") })
@@ -255,6 +263,7 @@ func TestRecordDoesNotGrow(t *testing.T) {
 		if err := r.Ready("uid-p1"); err != nil {
 			t.Error(err)
 		}
+
 		r.hw.set(func() { r.hw.fault["free "+vfName(0)] = errors.New("PF is gone") })
 		if err := r.unprepare(t, claim); err == nil {
 			t.Error("Unprepare succeeded despite the fault")
@@ -262,6 +271,7 @@ func TestRecordDoesNotGrow(t *testing.T) {
 		tried("free")
 		r.hw.set(func() { r.hw.fault["return uid-c1"] = errors.New("still there") })
 		tried("return")
+
 		r.hw.set(func() { clear(r.hw.fault) })
 		if err := r.unprepare(t, claim); err != nil {
 			t.Error(err)
@@ -311,6 +321,7 @@ func TestCorruptRecord(t *testing.T) {
 			good := newClaim("c2", "p2", nil, 1)
 			r.api.add(bad, good)
 			r.mustPrepare(t, bad, good)
+
 			path := filepath.Join(r.dir, "devices", "uid-c1.jsonl")
 			b, err := os.ReadFile(path)
 			if err != nil {
@@ -320,6 +331,7 @@ func TestCorruptRecord(t *testing.T) {
 				t.Fatal(err)
 			}
 			r.start(t)
+
 			// Recovered from the readable part of the record, or else from the claim status.
 			if rows := r.rows.Allocations(); len(rows) != 2 {
 				t.Errorf("rows: %v", rows)
@@ -328,6 +340,7 @@ func TestCorruptRecord(t *testing.T) {
 			if err != nil || len(kept) == 0 {
 				t.Errorf("quarantine: %v, %v", kept, err)
 			}
+
 			if err := errors.Join(r.unprepare(t, bad), r.unprepare(t, good)); err != nil {
 				t.Fatal(err)
 			}
@@ -349,6 +362,7 @@ func TestCorruptRecordOfAHalfFreedClaim(t *testing.T) {
 		t.Fatal("Unprepare succeeded despite the fault")
 	}
 	r.mustPrepare(t, next)
+
 	path := filepath.Join(r.dir, "devices", "uid-c1.jsonl")
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -357,6 +371,7 @@ func TestCorruptRecordOfAHalfFreedClaim(t *testing.T) {
 	if err := os.WriteFile(path, append(b, "x\n"...), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	_ = r.Close()
 	r.open(t)
 	rec, state, err := r.acquire(t.Context(), "uid-c1")
@@ -366,10 +381,12 @@ func TestCorruptRecordOfAHalfFreedClaim(t *testing.T) {
 	if err := rec.Close(); err != nil { // killed
 		t.Fatal(err)
 	}
+
 	r.start(t)
 	if diff := cmp.Diff(map[string]int32{vfName(0): 5, vfName(1): 9}, r.hw.vlans()); diff != "" {
 		t.Error(diff)
 	}
+
 	r.hw.set(func() { clear(r.hw.fault) })
 	if err := r.unprepare(t, half); err != nil {
 		t.Fatal(err)
@@ -416,6 +433,7 @@ func TestRecoverUnreadRecord(t *testing.T) {
 	r.mustPrepare(t, claim)
 	_ = r.Close()
 	r.open(t)
+
 	// The lock belongs to the open file, as if another process held it.
 	file, err := os.Open(r.records.Path(journal.Key(claim.UID)))
 	if err != nil {
@@ -424,6 +442,7 @@ func TestRecoverUnreadRecord(t *testing.T) {
 	if err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX); err != nil {
 		t.Fatal(err)
 	}
+
 	busy, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if err := r.recoverRecord(busy, journal.Key(claim.UID), map[deviceUse]journal.Key{}); err == nil {
@@ -435,6 +454,7 @@ func TestRecoverUnreadRecord(t *testing.T) {
 	if err := r.Ready("uid-p2"); err != nil {
 		t.Errorf("another pod: %v", err)
 	}
+
 	if err := file.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -107,6 +107,7 @@ func TestKillWhileSettingUpAgain(t *testing.T) {
 					c := tn.claim(deviceName(0), parameters)
 					tn.mustPrepare(t, c)
 					prepared := tn.kernel.Snapshot()
+
 					if cause == "reboot" {
 						tn.kernel = equippedHost(t)
 						tn.boot = "boot-2"
@@ -119,6 +120,7 @@ func TestKillWhileSettingUpAgain(t *testing.T) {
 						expect(t, "devices of the next pod", 1, len(tn.rows.OfPod("uid-p2")))
 						tn.kernel.DestroyNamespace(ns.Path)
 					}
+
 					for _, object := range []string{"function " + string(vf0), "vf " + string(vf0)} {
 						expect(t, fmt.Sprint(object, " after a kill at step ", n), prepared[object], tn.kernel.Snapshot()[object])
 					}

@@ -33,6 +33,7 @@ func TestReleaseFromVersion1(t *testing.T) {
 			before := m.Snapshot()
 			must(t, m.SetVF(pf, 0, kernel.VFChange{VLAN: new(1001), QoS: new(0)}))
 			m.ChangeLink(host(), "ens1f0v0", func(l *kernel.Link) { l.Name = "sriov0" })
+
 			tn := &testNode{rig: &rig{dir: t.TempDir(), boot: "boot-1", api: newCluster()}, kernel: m}
 			vf := vfClaim()
 			link := dummyClaim("c2", "p1", "1")
@@ -51,10 +52,12 @@ func TestReleaseFromVersion1(t *testing.T) {
 				m.AddLink(host(), kernel.Link{Name: "dummy1", Kind: "dummy", MAC: mac})
 			}
 			tn.api.add(vf, link)
+
 			tn.start(t)
 			if rows := tn.rows.OfPod("uid-p1"); len(rows) != 2 {
 				t.Fatalf("recovered %v, want two devices", rows)
 			}
+
 			must(t, errors.Join(tn.unprepare(t, vf), tn.unprepare(t, link)))
 			if diff := cmp.Diff(before, m.Snapshot()); diff != "" {
 				t.Errorf("host (-want +got):\n%s", diff)

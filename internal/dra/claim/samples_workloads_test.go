@@ -39,16 +39,19 @@ func TestReleaseWorkloadsFromVersion1(t *testing.T) {
 			ns := m.AddNamespace("/run/netns/s1")
 			before := m.Snapshot()
 			claim := tn.claim(c.device, c.parameters)
+
 			// This brings the host into the recorded state. Only the sample then says how to restore it.
 			tn.mustPrepare(t, claim)
 			must(t, tn.attach(t, ns))
 			if sample == "host-nic" {
 				m.ChangeLink(ns, "net1", func(l *kernel.Link) { l.Flags = kernel.LinkFlags{} })
 			}
+
 			tn.dir = t.TempDir()
 			must(t, os.CopyFS(tn.dir, os.DirFS("testdata/workloads/v1/"+sample)))
 			recordInThisBoot(t, filepath.Join(tn.dir, statedir.Handovers))
 			tn.start(t)
+
 			must(t, tn.unprepare(t, claim))
 			expect(t, "host", before, m.Snapshot())
 		})

@@ -49,6 +49,7 @@ func TestUnprepareEndsInBoundedTime(t *testing.T) {
 			} else {
 				tn.moveVF(t, host(), held)
 			}
+
 			expectText(t, tn.unprepare(t, c), "stop any process")
 			wait(releaseGrace)
 			must(t, tn.unprepare(t, c))
@@ -58,6 +59,7 @@ func TestUnprepareEndsInBoundedTime(t *testing.T) {
 				tn.start(t)
 				expectText(t, tn.withheld(t), "could not be restored")
 			}
+
 			close(closed)
 			tn.kernel.DestroyNamespace(held.Path)
 			tn.api.remove(c)
@@ -142,11 +144,13 @@ func TestNothingPassesToTheNextPod(t *testing.T) {
 				c = preparedByCilium("c1", "p1", `{"Manager":"sr-iov","Dev":{"Addr":"0000:03:10.0","KernelIfaceName":"ens1f0v0"},"Config":{"vlan":1001}}`, 0)
 				tn.api.add(c)
 			}
+
 			if source != "journal" {
 				tn.api.set(func() { clear(tn.api.pods) })
 				tn.dir = t.TempDir()
 				tn.start(t)
 			}
+
 			for range 2 {
 				must(t, tn.unprepare(t, c))
 				expect(t, "host", before, m.Snapshot())

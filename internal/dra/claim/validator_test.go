@@ -32,10 +32,12 @@ func TestValidatorObjectsToWhatPrepareRefuses(t *testing.T) {
 			e.Opaque.Parameters = []byte(text)
 			written.Config = append(written.Config, e)
 		}
+
 		_, err := planOf(allocated, viewOf())
 		if (err == nil) != (test.want == "") || err != nil && !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%s: Prepare says %v, want %q", test.entries, err, test.want)
 		}
+
 		found := (&validate.Cluster{Drivers: []string{driver}}).Check(written)
 		if (len(found) == 0) != (test.want == "") || len(found) > 0 && !strings.Contains(found[0].Text, test.want) {
 			t.Errorf("%s: the validator says %+v, want %q", test.entries, found, test.want)

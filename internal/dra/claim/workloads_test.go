@@ -165,6 +165,7 @@ func TestKillAtEveryKernelStep(t *testing.T) {
 					ns := tn.kernel.AddNamespace("/run/netns/s1")
 					before := tn.kernel.Snapshot()
 					claim := tn.claim(c.device, c.parameters)
+
 					for i, call := range []func() error{
 						func() error { return tn.prepare(t, claim)[claim.UID].Err },
 						func() error { return tn.attach(t, ns) },
@@ -180,6 +181,7 @@ func TestKillAtEveryKernelStep(t *testing.T) {
 							tn.misuseLink(t, ns)
 						}
 					}
+
 					expect(t, fmt.Sprint("host after a kill at step ", n), before, tn.kernel.Snapshot())
 					rdma, _ := tn.kernel.RDMA(vf0)
 					expect(t, "RDMA device on the host", "mlx5_1", rdma.Name)
