@@ -4,6 +4,7 @@
 package addresses
 
 import (
+	"net/http"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/ipam/lease"
+	"github.com/weftnet/weft/internal/kube/kubetest"
 )
 
 func TestOnlyTheLiveStatefulSetOfItsPodAdoptsAClaim(t *testing.T) {
@@ -72,4 +74,16 @@ func TestLeaseAndClaimFollowARenamedNetwork(t *testing.T) {
 			assert.Equal(t, tt.ofClaim, c.storedClaim().Spec.Network)
 		})
 	}
+}
+
+func TestFailedAdoptionIsReported(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	c.claim.OwnerReferences = nil
+	c.server.Inject(kubetest.Fault{Resource: "statefulsets", Status: http.StatusForbidden})
+
+	c.check()
+
+	assert.Empty(t, c.storedClaim().OwnerReferences)
+	assert.Contains(t, c.warnings.String(), "ns/db")
 }

@@ -172,6 +172,7 @@ func (r *pruneRig) raised() (all []string) {
 
 func TestAddressIsReleasedAfterAnHourWithoutNeed(t *testing.T) {
 	const dual, excluding = sticky + `,"ipRanges":[{"range":"fd00::/64"}]`, sticky + `,"exclude":["10.0.0.1"]`
+	const overlapping = sticky + `,"ipRanges":[{"range":"10.0.0.0/25"}]`
 	const zones = `"sticky":true,"ranges":[[{"nodes":{"zone":"a"},"use":{"subnet":"10.0.0.0/24"}},{"nodes":{"zone":"b"},"use":{"subnet":"10.9.0.0/24"}}]]`
 	withDevice := elsewhere.DeepCopy()
 	withDevice.Spec.ResourceClaims = []corev1.PodResourceClaim{{Name: "nic"}}
@@ -200,6 +201,7 @@ func TestAddressIsReleasedAfterAnHourWithoutNeed(t *testing.T) {
 		"stale cache":           {ipam: sticky, ips: "10.0.0.9* 10.0.0.1+", left: "10.0.0.9 10.0.0.1"},
 		"held on a deleted NAD": {ips: "10.0.0.9* 10.0.0.1", left: "10.0.0.9 10.0.0.1"},
 		"half released":         {ipam: dual, ips: "10.0.0.9* fd00::9", left: "10.0.0.9 fd00::9"},
+		"half of an overlap":    {ipam: overlapping, ips: "10.0.0.9* 10.0.0.8", left: "10.0.0.9 10.0.0.8"},
 		"only the old one held": {ipam: sticky, ips: "10.0.0.9 10.9.0.1*", left: "10.0.0.9 10.9.0.1"},
 		"scaled down":           {ipam: sticky, ips: "10.0.0.9", owner: "StatefulSet", left: "10.0.0.9"},
 		"NAD deleted":           {ips: "10.0.0.9", owner: "StatefulSet", left: "10.0.0.9"},
