@@ -6,9 +6,11 @@ package lease
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/ipam"
@@ -86,6 +88,30 @@ func (sc scene) inject(verb string, f fault, n int) {
 	}
 }
 
+// before calls f just before each request of a kind, as a concurrent writer would act.
+func (sc scene) before(verb string, f func()) {
+	sc.script = func(v string) fault {
+		if v == verb {
+			f()
+		}
+		return noFault
+	}
+}
+
+// editClaim changes a stored claim.
+func (sc scene) editClaim(name string, change func(*Claim)) {
+	sc.t.Helper()
+	_, err := sc.mem.changeClaim(sc.mem.claims["ns/"+name], change)
+	require.NoError(sc.t, err)
+}
+
+// restartAgent restarts a node's agent, and gives it the time for its repairs.
+func (sc scene) restartAgent(n *simNode) {
+	n.stopAgent()
+	sc.startAgent(n)
+	sc.run(time.Minute)
+}
+
 // occupy leases the n lowest addresses to a node outside the world.
 func (sc scene) occupy(r ipam.Request, n uint64) {
 	for i := range n {
@@ -132,4 +158,28 @@ func (sc scene) wantSameAddresses(first, second *sandbox) {
 	sc.t.Helper()
 	require.NotEmpty(sc.t, first.addrs, "addresses of pod %s (error: %v)", first.Pod, first.err)
 	require.Equal(sc.t, first.addrs, second.addrs, "addresses of pod %s (error: %v)", second.Pod, second.err)
+}
+
+// overlapping asks for two addresses from one subnet.
+var overlapping = request("10.1.0.1-10.1.255.254/16", "10.1.0.1-10.1.255.254/16")
+
+// fresh stands for an address that the earlier sandbox did not have.
+const fresh = -1
+
+// wantKept checks, for each address of the later sandbox, its index among those of the earlier one.
+func (sc scene) wantKept(want []int, earlier, later *sandbox) {
+	sc.t.Helper()
+	var kept []int
+	for _, addr := range later.addrs {
+		kept = append(kept, slices.Index(earlier.addrs, addr))
+	}
+	assert.Equal(sc.t, want, kept, "indices of %s in %s", later.addrs, earlier.addrs)
+}
+
+// interfaces holds the requests of one pod.
+type interfaces = []ipam.Request
+
+func onInterface(r ipam.Request, name string) ipam.Request {
+	r.Interface = name
+	return r
 }
