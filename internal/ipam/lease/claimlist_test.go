@@ -9,8 +9,10 @@ import (
 	"net/http"
 	"sync"
 	"testing"
+	"testing/synctest"
 
-	clientrest "k8s.io/client-go/rest"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/kube/kubetest"
@@ -19,14 +21,9 @@ import (
 // serveClaims returns a store with the claims of the pods db-0 to db-599, which fill two pages.
 func serveClaims(t *testing.T) (*kubetest.Server, *API) {
 	t.Helper()
-	server := kubetest.New(t)
+	server, api := serve(t)
 	for i := range 600 {
 		server.Apply(fmt.Sprintf("{kind: IPAMClaim, metadata: {namespace: large, name: db-%d.net1}}", i))
-	}
-
-	api, err := Connect(&clientrest.Config{Host: server.URL()})
-	if err != nil {
-		t.Fatal(err)
 	}
 	return server, api
 }
@@ -79,4 +76,19 @@ func TestPartOfAListOfClaimsIsDiscarded(t *testing.T) {
 	if got, err := api.AllClaims(t.Context()); got != nil || err == nil {
 		t.Errorf("AllClaims returned %d claims and %v, want only an error", len(got), err)
 	}
+}
+
+func TestLaterPodOfANamespaceGetsANewListOfClaims(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := &brokenServer{code: http.StatusOK, body: `{"kind":"IPAMClaimList","items":[]}`}
+		api := apiOver(server)
+
+		for _, pod := range []string{"db-0", "db-1"} {
+			_, err := api.Claims(t.Context(), Reference{Namespace: "ns", Name: pod})
+			require.NoError(t, err)
+			synctest.Wait()
+		}
+
+		assert.Equal(t, int32(2), server.requests.Load())
+	})
 }
