@@ -7,6 +7,8 @@ import (
 	"context"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/internal/ipam"
 )
 
@@ -47,4 +49,27 @@ func TestSpareAddressOutsideTheRangeIsNotPicked(t *testing.T) {
 	}
 	sc.wantAddress("10.0.0.1", sc.add(sc.a, sc.barePod(), lowest(one)))
 	sc.wantAddError(ErrFull, sc.a, sc.barePod(), one)
+}
+
+func TestUnreadableSpareAddressesMatterOnlyIfNodesFillTheRange(t *testing.T) {
+	sc := newScene(t)
+	sc.a.agent.cfg.Avoid = avoidOnlyAddr
+	sc.a.agent.cfg.Spare = func(context.Context) (ipam.Set, error) { return nil, errNoAnswer }
+
+	sc.wantAddress("10.0.0.2", sc.add(sc.a, sc.barePod(), pair))
+
+	withoutNode := sc.wantAddError(ErrFull, sc.a, sc.barePod(), request("10.0.0.2-10.0.0.2/24"))
+	assert.NotErrorIs(t, withoutNode.err, errNoAnswer)
+
+	withNode := sc.wantAddError(ErrFull, sc.a, sc.barePod(), pair)
+	assert.ErrorIs(t, withNode.err, errNoAnswer)
+	assert.ErrorContains(t, withNode.err, "nodes have 1 of its addresses")
+}
+
+func TestOnlyAPickNeedsTheAddressesOfTheNodes(t *testing.T) {
+	sc := newScene(t)
+	sc.a.agent.cfg.Avoid = func(context.Context, string, ipam.Range) (ipam.Set, error) { return nil, errNoAnswer }
+
+	sc.wantAddError(errNoAnswer, sc.a, sc.barePod(), pair)
+	sc.wantAddress("10.0.0.1", sc.add(sc.a, sc.barePod(), asking(pair, onlyAddr)))
 }
