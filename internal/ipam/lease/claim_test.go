@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/weftnet/weft/internal/ipam"
@@ -160,5 +162,62 @@ func TestSticky(t *testing.T) {
 	const stored = "web-0.08eac10c4e5d5d8a" // with another name, the pod would get new addresses after an upgrade
 	if errs := validation.IsDNS1123Subdomain(name); len(errs) > 0 || name != stored {
 		t.Errorf("claim name %q, want %q: %v", name, stored, errs)
+	}
+}
+
+func TestClaimThatIsEditedDuringItsFirstUseGetsOneAddress(t *testing.T) {
+	sc := newScene(t)
+	sc.newClaim("vm")
+	sc.before("create", func() { sc.editClaim("vm", func(c *Claim) { c.Labels = map[string]string{"app": "db"} }) })
+
+	s := sc.add(sc.a, sc.barePod(), withClaim(sparse, "vm"))
+
+	assert.Equal(t, s.addrs, sc.mem.claims["ns/vm"].Addresses())
+	sc.wantLeasesAfter(0, 1)
+}
+
+func TestClaimThatIsReplacedDuringItsFirstUseFailsTheADD(t *testing.T) {
+	sc := newScene(t)
+	sc.newClaim("vm")
+	sc.before("create", func() { sc.newClaim("vm") })
+
+	sc.wantAddError(ErrClaim, sc.a, sc.barePod(), withClaim(sparse, "vm"))
+}
+
+func TestClaimThatNeverStopsChangingFailsTheADD(t *testing.T) {
+	sc := newScene(t)
+	sc.newClaim("vm")
+	sc.before("update claim", func() { sc.editClaim("vm", func(*Claim) {}) })
+
+	sc.wantAddError(ErrConflict, sc.a, sc.barePod(), withClaim(sparse, "vm"))
+}
+
+func TestAddressIsReplacedAlsoIfNobodyWantsTheReport(t *testing.T) {
+	store := newClaimMemory()
+	store.claims["ns/fixed"] = listing("fixed", "net", "10.9.0.1/24")
+
+	got, err := allocate(t.Context(), New(configOf(store)), "pod", withClaim(one, "fixed"))
+
+	require.NoError(t, err)
+	assert.Equal(t, "10.0.0.1", got)
+}
+
+func TestOnlyAVMTakesItsOwnClaimToAnotherNetwork(t *testing.T) {
+	for name, tt := range map[string]struct {
+		owner   string
+		request ipam.Request
+		want    error
+	}{
+		"claim of a VM":          {vmKind, guest(one, lan), nil},
+		"claim of a VMI":         {vmiKind, guest(one, lan), nil},
+		"claim of a StatefulSet": {statefulSet, guest(one, lan), ErrClaim},
+		"interface of the pod":   {vmKind, one, ErrClaim},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sc := newScene(t)
+			sc.applyClaim(listing("vm.lan", "other").OwnedBy(metav1.OwnerReference{Kind: tt.owner}))
+
+			sc.wantAddError(tt.want, sc.a, sc.vmPod("vm/1"), withClaim(tt.request, "vm.lan"))
+		})
 	}
 }
