@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
@@ -61,4 +62,21 @@ func TestLongNodeName(t *testing.T) {
 	if errs := validation.IsQualifiedName(NodeLabel(long + "a")); len(errs) > 0 || NodeLabel(long+"a") == NodeLabel(long+"b") {
 		t.Errorf("label %s is ambiguous or invalid: %v", NodeLabel(long+"a"), errs)
 	}
+}
+
+func TestLeaseIsExcludedFromBackupsOnce(t *testing.T) {
+	excluded := WithoutBackup(sample())
+
+	assert.Equal(t, "true", excluded.Labels["velero.io/exclude-from-backup"])
+	assert.Same(t, excluded, WithoutBackup(excluded), "the operator writes every copy")
+}
+
+func TestLeaseWithAnInvalidNameIsReleased(t *testing.T) {
+	sc := newScene(t)
+	sc.newClaim("vm", "10.0.0.1/24")
+	l := keptBy("vm")
+	l.Name = "copy.01"
+	sc.mem.put(l, true)
+
+	assert.Equal(t, []Cause{CauseUnclaimed}, sc.sweep(sc))
 }
