@@ -11,6 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
 	"github.com/weftnet/weft/internal/ipam"
 )
 
@@ -87,6 +90,9 @@ func TestForeignLeasesAreBounded(t *testing.T) {
 	}{
 		"one host":                {"10.0.0.0/24", 1, maxForeignPerMAC, "proxy ARP"},
 		"one host, small range":   {"10.0.0.0/29", 1, 3, "proxy ARP"},
+		"one answer":              {"10.0.0.0/30", 1, 1, "ipam.exclude"},
+		"two routers":             {"10.0.0.0/24", 2, 2 * maxForeignPerMAC, "proxy ARP"},
+		"few hosts, small range":  {"10.0.0.0/28", 3, 7, "ipam.exclude"},
 		"many hosts":              {"10.0.0.0/22", 1000, maxForeign, "ipam.exclude"},
 		"many hosts, small range": {"10.0.0.0/28", 1000, 7, "ipam.exclude"},
 	} {
@@ -126,4 +132,92 @@ func TestClaimKeepsOnlyAnAddressThatItsPodHasHad(t *testing.T) {
 	if err := sc.decline(later); err == nil || !strings.Contains(err.Error(), "IPAMClaim ns/web-0.net1 keeps 10.1.0.2") {
 		t.Errorf("got %v, want the claim to keep its address", err)
 	}
+}
+
+// setAside leaves a foreign lease for the address that a request gets.
+func (sc scene) setAside(r ipam.Request) {
+	sc.t.Helper()
+	s := sc.add(sc.a, sc.barePod(), r)
+	require.NoError(sc.t, sc.decline(s))
+	sc.stop(s)
+}
+
+func TestOnlyTheAddressThatWasPickedForAPodIsSetAside(t *testing.T) {
+	sc := newScene(t)
+	requested := sc.add(sc.a, sc.barePod(), asking(one, onlyAddr))
+	other := sc.add(sc.a, sc.barePod(), sparse)
+	other.addrs = requested.addrs
+
+	assert.ErrorContains(t, sc.decline(other), "10.0.0.1")
+	assert.ErrorContains(t, sc.decline(requested), "10.0.0.1")
+
+	for _, l := range sc.mem.leases {
+		assert.Len(t, l.Spec.Holders, 1, l.Spec.Address)
+	}
+}
+
+func TestAddressIsSetAsideAlsoAfterARestartOfTheAgent(t *testing.T) {
+	sc := newScene(t)
+	s := sc.add(sc.a, sc.barePod(), one)
+	sc.restartAgent(sc.a)
+
+	require.NoError(t, sc.decline(s))
+
+	sc.stop(s)
+	sc.wantAddError(ErrFull, sc.b, sc.barePod(), one)
+}
+
+func TestLimitCountsOnlyTheCurrentForeignLeasesOfTheRange(t *testing.T) {
+	for name, tt := range map[string]struct {
+		earlier ipam.Request
+		age     time.Duration
+	}{
+		"another space": {onNetwork(pair, "red", "red"), 0},
+		"another range": {sparse, 0},
+		"expired":       {pair, foreignTime},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sc := newScene(t)
+			sc.setAside(tt.earlier)
+			sc.run(tt.age)
+
+			s := sc.add(sc.a, sc.barePod(), pair) // which has room for one foreign lease
+
+			assert.NoError(t, sc.decline(s))
+		})
+	}
+}
+
+// The next probe decides whether the host is still there.
+func TestPodCanRequestAnAddressThatWasSetAside(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &prober{t: t, store: NewMemory(), subnet: "10.0.0.0/24"}
+		addr, err := p.decline("02:00:00:00:00:01")
+		require.NoError(t, err)
+
+		got, err := allocate(t.Context(), New(configOf(p.store)), "pod", asking(pair, addr))
+
+		require.NoError(t, err)
+		assert.Equal(t, addr.String(), got)
+		assert.Empty(t, p.sweep(), "like any other lease, it ends with its pod and its node")
+	})
+}
+
+func TestPodWaitsWhileAnotherHostHasTheAddressOfItsClaim(t *testing.T) {
+	sc := newScene(t)
+	sc.setAside(one)
+	sc.newClaim("fixed", "10.0.0.1/24")
+
+	s := sc.wantAddError(ErrInUse, sc.a, sc.barePod(), withClaim(pair, "fixed"))
+
+	assert.ErrorContains(t, s.err, "02:00:00:00:00:01")
+}
+
+func TestFirstAddressOfAClaimIsSetAsideAlsoAfterARepair(t *testing.T) {
+	sc := newScene(t)
+	s := sc.add(sc.a, sc.replica("web-0"), sticky(one))
+	sc.deleteLeases()
+	sc.wantLeasesAfter(time.Second, 1)
+
+	assert.NoError(t, sc.decline(s))
 }
