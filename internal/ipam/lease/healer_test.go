@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
@@ -88,4 +90,99 @@ func TestReleasesBackOff(t *testing.T) {
 	sc.wantRequests("ten minutes", 2, 32)
 	sc.refusal = nil
 	sc.wantLeasesAfter(maxReleaseRetry, 0)
+}
+
+func TestLastingProblemOfOnePodDoesNotDelayTheRepairOfAnother(t *testing.T) {
+	for name, problem := range map[string]func(scene){
+		"conflict": func(sc scene) {
+			sc.add(sc.a, sc.barePod(), one)
+			sc.leaseTo(Holder{Node: "other", Token: "t"})
+		},
+		"invalid record": func(sc scene) {
+			s := sc.add(sc.a, sc.barePod(), one)
+			s.requests[0].Ranges = nil
+			sc.deleteLeases()
+		},
+		"claim of an earlier VM": func(sc scene) {
+			sc.extensionsClaim("vm.lan")
+			sc.add(sc.a, sc.vmPod("recreated/1"), guest(sparse, lan))
+			sc.turnStickyOn()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sc := newScene(t)
+			addr := sc.add(sc.a, sc.barePod(), sparse).addrs[0]
+			problem(sc)
+			sc.run(10 * time.Minute)
+
+			lost := sc.lease(addr)
+			delete(sc.mem.leases, lost.Name)
+			sc.notify(lost, nil)
+			sc.run(time.Second)
+
+			assert.NotNil(t, sc.lease(addr))
+		})
+	}
+}
+
+func TestRestartSendsNoRequestForHealthyWorkloads(t *testing.T) {
+	sc := newScene(t)
+	sc.turnStickyOn()
+	sc.add(sc.a, sc.barePod(), sticky(sparse))
+	sc.add(sc.a, sc.replica("web-0"), sticky(sparse))
+	sc.add(sc.a, sc.vmPod("vm/1"), guest(sticky(sparse), lan), guest(onNetwork(one, "plain", ""), wan))
+	sc.requests = 0
+
+	sc.restartAgent(sc.a)
+
+	sc.wantRequests("a restart", 0, 0)
+}
+
+func TestHolderReturnsToALeaseThatItsNodeStillHolds(t *testing.T) {
+	for name, show := range map[string]func(scene, *Lease){
+		"the watch shows the loss": func(sc scene, l *Lease) { sc.notify(l, l) },
+		"a list shows the loss":    func(sc scene, _ *Lease) { sc.reconnect(sc.a) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			sc := newScene(t)
+			r := outside(request(), onlyAddr)
+			sc.add(sc.a, sc.deployed("web"), r)
+			backup := sc.lease(onlyAddr)
+			sc.add(sc.a, sc.deployed("web"), r)
+			sc.run(time.Minute)
+
+			show(sc, sc.mem.put(backup, false))
+			sc.run(time.Second)
+
+			assert.Len(t, sc.lease(onlyAddr).Spec.Holders, 2)
+		})
+	}
+}
+
+func TestLeaseInTheFormerSpaceDoesNotHideTheLossOfTheCurrentOne(t *testing.T) {
+	sc := newScene(t)
+	sc.add(sc.a, sc.barePod(), one)
+	sc.rename("red")
+	sc.settle()
+
+	delete(sc.mem.leases, Name("red", onlyAddr))
+	sc.reconnect(sc.a)
+
+	sc.wantLeasesAfter(time.Second, 2)
+}
+
+func TestOtherPodsDoNotShortenTheBackoffOfARelease(t *testing.T) {
+	sc := newScene(t)
+	sc.addPods(2)
+	stopped, running := sc.sandboxes[0], sc.sandboxes[1]
+	sc.refusal = refusal(http.StatusServiceUnavailable)
+	sc.del(stopped)
+
+	for range 60 {
+		sc.a.changed(running.Record)
+		sc.run(time.Second)
+	}
+
+	sc.wantRequests("a minute", 2, 7)
+	assert.Equal(t, 1, sc.a.agent.Stats().Waiting)
 }
