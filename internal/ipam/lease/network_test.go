@@ -6,6 +6,7 @@ package lease
 import (
 	"net/netip"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -217,5 +218,71 @@ func TestParseNetwork(t *testing.T) {
 		if got := (result{n.Type, n.Space, n.CNIName}); got != want {
 			t.Errorf("%s: got %q, want %q", keys, got, want)
 		}
+	}
+}
+
+func TestNetworkKeepsAddressesIfAnyKindOfClaimCanApply(t *testing.T) {
+	for name, tt := range map[string]struct {
+		keys, ipamKeys string
+		want           bool
+	}{
+		"plain":                    {},
+		"sticky":                   {ipamKeys: `"sticky":true,`, want: true},
+		"persistent IPs":           {keys: `"allowPersistentIPs":true,`, want: true},
+		"a node's file may say so": {ipamKeys: `"network_name":"red","configuration_path":"/etc/defaults",`, want: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := ParseNetwork("ns/net", `{`+tt.keys+`"type":"macvlan","ipam":{`+tt.ipamKeys+`"type":"weft-ipam","range":"10.0.0.0/24"}}`)
+
+			assert.Equal(t, tt.want, n.Keeps)
+		})
+	}
+}
+
+func TestNetworkWithoutZonesHasItsRangesOnEveryNode(t *testing.T) {
+	assert.Equal(t, dual.Ranges, Network{Ranges: dual.Ranges}.RangesOn(map[string]string{"zone": "a"}))
+}
+
+func TestAddressThatIsNoLongerEveryPodsGetsALease(t *testing.T) {
+	sc := newScene(t)
+	sc.ranges = one
+	withStatic := sc.network
+	withStatic.Static = []ipam.Address{{Address: netip.PrefixFrom(onlyAddr, 16)}}
+	sc.a.agent.SetNetwork(withStatic)
+	sc.hostLocalPod(sc.a, sc.barePod())
+	sc.wantLeasesAfter(time.Hour, 0)
+
+	sc.a.agent.SetNetwork(sc.network)
+
+	sc.wantLeasesAfter(time.Second, 1)
+}
+
+// An ADD can read a recreated NAD before the agent's watch shows it.
+func TestDeletedNADNoLongerDecidesTheSpace(t *testing.T) {
+	sc := newScene(t)
+	sc.a.agent.SetNetwork(Network{Name: "ns/data", Type: ipam.Type, Space: "red"})
+	sc.a.agent.DeleteNetwork("ns/data")
+
+	sc.add(sc.a, sc.barePod(), onNetwork(one, "data", "blue"))
+
+	assert.Contains(t, sc.mem.leases, Name("blue", onlyAddr))
+}
+
+func TestPodWaitsForANADThatIsRecreatedInAnotherSpaceWithinAnHour(t *testing.T) {
+	for absence, wait := range map[time.Duration]time.Duration{time.Minute: 10 * time.Second, 2 * time.Hour: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			a := New(configOf(NewMemory()))
+			a.SetNetwork(Network{Name: one.Network, Type: ipam.Type})
+			a.DeleteNetwork(one.Network)
+			time.Sleep(absence)
+			require.NoError(t, a.Resync(t.Context()))
+
+			a.SetNetwork(Network{Name: one.Network, Type: ipam.Type, Space: "red"})
+			start := time.Now()
+			_, err := allocate(t.Context(), a, "pod", one)
+
+			require.NoError(t, err)
+			assert.Equal(t, wait, time.Since(start), "after %s", absence)
+		})
 	}
 }
