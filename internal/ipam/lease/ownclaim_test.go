@@ -4,10 +4,12 @@
 package lease
 
 import (
+	"net/http"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/ipam"
 )
@@ -94,4 +96,56 @@ func TestLostLeaseOnRenamedNetworkIsRecreatedWithItsClaim(t *testing.T) {
 	if sc.lease(onlyAddr).Spec.Claim == nil {
 		t.Error("the lease has no claim, want web-0.net1")
 	}
+}
+
+func TestClaimOfAnotherNetworkIsRefusedWithoutALeaseInTheRanges(t *testing.T) {
+	inUse := listing("web-0.net1", "net", "10.0.0.1/24")
+	chosen := choosing("net", "10.0.0.1")
+	chosen.Status = inUse.Status
+
+	for name, tt := range map[string]struct {
+		claim   Claim
+		request ipam.Request
+	}{
+		"another subnet":               {inUse, onNetwork(sparse, "other", "")},
+		"requested outside the ranges": {inUse, onNetwork(outside(sparse, onlyAddr), "other", "")},
+		"chosen in another space":      {chosen, onNetwork(one, "other", "red")},
+		"restored in another space":    {restored("net", "10.0.0.1/24"), onNetwork(one, "other", "red")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sc := newScene(t)
+			sc.applyClaim(tt.claim)
+			sc.mem.put(keptBy(tt.claim.Name), true)
+
+			sc.wantAddError(ErrClaim, sc.a, sc.barePod(), withClaim(tt.request, tt.claim.Name))
+		})
+	}
+}
+
+func TestPodOnARenamedNetworkWaitsForThePreviousPod(t *testing.T) {
+	sc := newScene(t)
+	sc.add(sc.a, sc.replica("web-0"), sticky(sparse))
+
+	sc.wantAddError(ErrInUse, sc.b, sc.replica("web-0"), sticky(onNetwork(sparse, "new", "")))
+}
+
+func TestClaimFromExtensionsDoesNotBlockAVMThatNoLongerNamesIt(t *testing.T) {
+	sc := newScene(t)
+	sc.extensionsClaim("vm.lan")
+	sc.stop(sc.add(sc.a, sc.vmPod("vm/1"), guest(withClaim(one, "vm.lan"), lan)))
+	clear(sc.delivered)
+
+	restarted := sc.add(sc.a, sc.vmPod("vm/2"), guest(one, lan))
+
+	sc.wantAddress("10.0.0.1", restarted)
+}
+
+func TestFullRangeIsReportedInAClusterWithoutClaims(t *testing.T) {
+	a := New(configOf(failing(NewMemory(), "list claims", refusal(http.StatusNotFound))))
+	_, err := allocate(t.Context(), a, "web-0", one)
+	require.NoError(t, err)
+
+	_, err = allocate(t.Context(), a, "web-1", one)
+
+	assert.ErrorIs(t, err, ErrFull)
 }
