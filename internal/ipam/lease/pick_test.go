@@ -4,10 +4,20 @@
 package lease
 
 import (
+	"context"
+	"net/http"
+	"net/netip"
+	"strconv"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
 	"github.com/weftnet/weft/internal/ipam"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 // count returns the number of successful requests of a kind since its last call.
@@ -187,4 +197,103 @@ func TestFullRangeIsSearchedAgainAfterAnOutage(t *testing.T) {
 	if n := sc.injected[injection{"watch", noFault}]; n > 0 {
 		t.Errorf("%d watches from a revision before the outage, want none", n)
 	}
+}
+
+func TestLowestAddressIsPickedAgainAsSoonAsItIsFree(t *testing.T) {
+	sc := newScene(t)
+	r := lowest(sparse)
+	sc.refusal = refusal(http.StatusForbidden)
+	sc.wantAddError(sc.refusal, sc.a, sc.barePod(), r)
+	sc.refusal = nil
+
+	afterFailure := sc.add(sc.a, sc.barePod(), r)
+	sc.wantAddress("10.1.0.1", afterFailure)
+	sc.stop(afterFailure)
+
+	afterRelease := sc.add(sc.a, sc.barePod(), r)
+	sc.wantAddress("10.1.0.1", afterRelease)
+	assert.Equal(t, 1, sc.count("list block"), "lists")
+}
+
+func TestListsThatFailTogetherCauseTheShortestPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := New(configOf(delaying(NewMemory(), "list block", 2*time.Second)))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		var adds sync.WaitGroup
+		for _, space := range spaces {
+			adds.Go(func() {
+				_, err := allocate(ctx, a, "pod"+space, onNetwork(lowest(one), "net"+space, space))
+				assert.ErrorIs(t, err, context.DeadlineExceeded)
+			})
+		}
+		adds.Wait()
+
+		time.Sleep(minListPause)
+		_, err := allocate(t.Context(), a, "later", lowest(one))
+
+		assert.NoError(t, err)
+	})
+}
+
+// fullStore shows a lease for every address, and has a new version at each list.
+type fullStore struct {
+	Store
+
+	lists       int
+	watchedFrom string
+}
+
+func newFullStore() *fullStore { return &fullStore{Store: failing(NewMemory(), "create", ErrExists)} }
+
+func (s *fullStore) Block(_ context.Context, _ string, first netip.Addr) (leased []netip.Addr, version string, _ error) {
+	for addr := first; blockOf(first).Contains(addr); addr = addr.Next() {
+		leased = append(leased, addr)
+	}
+	s.lists++
+	return leased, strconv.Itoa(s.lists), nil
+}
+
+func (s *fullStore) Freed(_ context.Context, _ string, _ ipam.Set, since string) ([]netip.Addr, string, error) {
+	s.watchedFrom = since
+	return nil, since, nil
+}
+
+// From a later version, the watch would miss an address that was freed during the search.
+func TestFullRangeIsWatchedFromItsOldestList(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := newFullStore()
+		a := New(configOf(store))
+		r := request("10.0.3.255-10.0.7.255/16") // a random search nearly always starts in the second block
+
+		for _, pod := range []string{"searches", "watches"} {
+			_, err := allocate(t.Context(), a, pod, r)
+			require.ErrorIs(t, err, ErrFull)
+			time.Sleep(minFullTime)
+		}
+
+		assert.Equal(t, "1", store.watchedFrom)
+	})
+}
+
+func TestSearchThatOutlastsItsFirstListFindsTheRangeFull(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := delaying(newFullStore(), "list block", 2*blockTTL)
+		a := New(configOf(store))
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+		defer cancel()
+
+		// Each search of another pod discards the expired lists.
+		noRoom := ipam.Request{Ranges: []ipam.Range{{Subnet: one.Ranges[0].Subnet}}}
+		go func() {
+			for wake.Pause(ctx, time.Second) {
+				_, err := allocate(ctx, a, "other", noRoom)
+				assert.ErrorIs(t, err, ErrFull)
+			}
+		}()
+
+		_, err := allocate(ctx, a, "slow", lowest(request("10.0.0.1-10.0.7.254/16")))
+
+		assert.ErrorIs(t, err, ErrFull)
+	})
 }
