@@ -191,6 +191,8 @@ func TestImportedContainerWithRecord(t *testing.T) {
 	sc.a.records[s.Container] = s
 	sc.run(10 * time.Minute)
 	sc.wantRequests("a running pod", 0, 0)
+	assert.Zero(t, sc.a.agent.Stats().Waiting)
+
 	sc.deletePod(s.Pod)
 	sc.wantLeasesAfter(10*time.Minute, 1)
 	sc.wantReason("imported from whereabouts")
@@ -233,4 +235,27 @@ func TestUnreadableRecord(t *testing.T) {
 	sc.wantLeasesAfter(10*time.Minute, 1)
 	s.unreadable = false
 	sc.wantLeasesAfter(2*pollInterval, 0)
+}
+
+func TestAllImportedHoldersOfALeaseAreReleasedTogether(t *testing.T) {
+	sc := newScene(t)
+	deleted := func(pod string) Holder {
+		return Holder{Node: sc.a.name, Pod: Reference{Namespace: "ns", Name: pod, UID: pod}}
+	}
+
+	sc.leaseTo(deleted("old"), deleted("new"))
+
+	sc.wantLeasesAfter(podGrace+2*pollInterval, 0)
+}
+
+func TestReleaseGivesUpOnALeaseThatNeverStopsChanging(t *testing.T) {
+	sc := newScene(t)
+	s := sc.add(sc.a, sc.barePod(), one)
+	sc.refusal = ErrConflict
+
+	sc.stop(s)
+	assert.Equal(t, 1, sc.a.agent.Stats().Waiting)
+
+	sc.refusal = nil
+	sc.wantLeasesAfter(maxReleaseRetry, 0)
 }
