@@ -4,9 +4,15 @@
 package lease
 
 import (
+	"cmp"
+	"context"
 	"errors"
+	"net/netip"
 	"testing"
 	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/ipam"
 )
@@ -88,8 +94,13 @@ func TestLeaseUnderFormerNodeNameIsNoConflict(t *testing.T) {
 	sc.add(sc.a, sc.barePod(), one)
 	h := sc.lease(onlyAddr).Spec.Holders[0]
 	h.Node = "former"
+
 	sc.leaseTo(h)
 	sc.run(time.Minute)
+	sc.requests = 0
+	sc.run(time.Hour)
+
+	sc.wantRequests("after the first check", 0, 0)
 	if len(sc.conflicts) > 0 {
 		t.Errorf("conflicts %v, want none", sc.conflicts)
 	}
@@ -118,5 +129,125 @@ func TestDeclinedLeaseIsNotRestored(t *testing.T) {
 	sc.stop(s)
 	if l := sc.lease(onlyAddr); l == nil || !foreign(l, sc.now()) || len(sc.conflicts) > 0 {
 		t.Errorf("got %+v and the conflicts %v, want a lease for the other host and none", l, sc.conflicts)
+	}
+}
+
+func TestOnlyAnAddressThatIsInUseOnAWeftNetworkIsRestored(t *testing.T) {
+	for name, tt := range map[string]struct {
+		change   func(*Use)
+		state    ipam.TokenState
+		restored bool
+	}{
+		"in use":              {func(*Use) {}, ipam.TokenLive, true},
+		"deleted meanwhile":   {func(*Use) {}, ipam.TokenDead, false},
+		"no answer yet":       {func(u *Use) { u.Result = ipam.Result{} }, ipam.TokenLive, false},
+		"from another plugin": {func(u *Use) { u.Unleased = true }, ipam.TokenLive, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			u := useOf("pod", one)
+			tt.change(&u)
+			created := false
+			cfg := configOf(faultyStore{NewMemory(), "create", func(context.Context) error { created = true; return nil }})
+			cfg.InUse = func() ([]Use, error) { return []Use{u}, nil }
+			cfg.Check = func(Holder, netip.Addr) (ipam.TokenState, error) { return tt.state, nil }
+
+			require.NoError(t, New(cfg).Resync(t.Context()))
+
+			assert.Equal(t, tt.restored, created)
+		})
+	}
+}
+
+func TestRecordedAddressWithoutALeaseIsNotPickedInItsSpace(t *testing.T) {
+	for name, tt := range map[string]struct {
+		recorded    ipam.Request
+		otherPlugin bool
+		want        string
+	}{
+		"this network, from its former plugin": {pair, true, "10.0.0.2"},
+		"another network of the space":         {onNetwork(pair, "other", ""), false, "10.0.0.2"},
+		"another space":                        {onNetwork(pair, "other", "red"), false, "10.0.0.1"},
+		"another plugin's network":             {onNetwork(pair, "other", ""), true, "10.0.0.1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			u := useOf("running", tt.recorded)
+			u.Unleased = tt.otherPlugin
+			cfg := configOf(NewMemory())
+			cfg.InUse = func() ([]Use, error) { return []Use{u}, nil }
+
+			got, err := allocate(t.Context(), New(cfg), "new", lowest(pair))
+
+			require.NoError(t, err)
+			assert.Equal(t, tt.want, got)
+		})
+	}
+}
+
+func TestFailedReadIsNotTakenForALostLease(t *testing.T) {
+	a := New(configOf(failing(NewMemory(), "get", errNoAnswer)))
+	_, err := allocate(t.Context(), a, "first", one)
+	require.NoError(t, err)
+
+	_, err = allocate(t.Context(), a, "second", asking(one, onlyAddr))
+
+	assert.ErrorIs(t, err, errNoAnswer)
+}
+
+func TestVerifySucceedsOnlyIfTheInterfaceEndsUpWithItsLease(t *testing.T) {
+	for name, tt := range map[string]struct {
+		change func(scene, *Use)
+		want   error
+		writes int
+	}{
+		"intact": {change: func(scene, *Use) {}},
+		"lost":   {change: func(sc scene, _ *Use) { clear(sc.mem.leases) }, writes: 1},
+		"reserved for the pod's claim": {writes: 1, change: func(sc scene, _ *Use) {
+			sc.applyClaim(listing("web-0.net1", "net", "10.0.0.1/24"))
+			sc.mem.put(keptBy("web-0.net1"), true)
+		}},
+		"held by another node":      {change: func(sc scene, _ *Use) { sc.lease(onlyAddr).Spec.Holders[0].Node = "clone" }, want: ErrInUse},
+		"record without an address": {change: func(_ scene, u *Use) { u.Result = ipam.Result{} }, want: ErrInvalid},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sc := newScene(t)
+			sc.add(sc.a, sc.replica("web-0"), one)
+			sc.count("create")
+			u := sc.uses(sc.a)[0]
+			tt.change(sc, &u)
+
+			err := sc.call(func(ctx context.Context) error { return sc.a.agent.Verify(ctx, u) })
+
+			assert.ErrorIs(t, err, tt.want)
+			assert.Equal(t, tt.writes, sc.count("create")+sc.count("update"), "writes")
+		})
+	}
+}
+
+func TestLostLeaseReturnsToTheClaimThatKeptIt(t *testing.T) {
+	const own, other = "10.0.0.1/24", "10.0.0.2/24"
+
+	for name, tt := range map[string]struct {
+		request ipam.Request
+		claims  []Claim
+		want    string
+	}{
+		"interfaces swapped":        {sticky(pair), []Claim{listing("web-0.net1", "net", other), listing("web-0.net2", "net", own)}, "web-0.net2"},
+		"swapped and renamed":       {sticky(pair), []Claim{listing("web-0.net1", "old", other), listing("web-0.net2", "old", own)}, "web-0.net2"},
+		"one address in two spaces": {sticky(pair), []Claim{listing("web-0.net1", "red", own), listing("web-0.net2", "net", own)}, "web-0.net2"},
+		"referenced and renamed":    {withClaim(pair, "fixed"), []Claim{listing("fixed", "old", own)}, "fixed"},
+		"claim of another pod":      {sticky(pair), []Claim{listing("web-0.x-1.net1", "red", own)}, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			store := newClaimMemory()
+			for _, c := range tt.claims {
+				store.claims["ns/"+c.Name] = c
+			}
+
+			require.NoError(t, New(configOf(store)).Verify(t.Context(), useOf("web-0", tt.request)))
+
+			l, err := store.Get(t.Context(), Name("", onlyAddr))
+			require.NoError(t, err)
+			assert.Equal(t, tt.want, cmp.Or(l.Spec.Claim, &Reference{}).Name)
+		})
 	}
 }
