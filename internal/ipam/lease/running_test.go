@@ -4,8 +4,14 @@
 package lease
 
 import (
+	"maps"
+	"net/netip"
+	"slices"
 	"testing"
 	"time"
+
+	"github.com/stretchr/testify/assert"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/weftnet/weft/internal/ipam"
 )
@@ -42,6 +48,9 @@ func TestRunningWorkloadKeepsItsAddressesWhenStickyIsTurnedOn(t *testing.T) {
 					sc.stop(bare)
 
 					sc.wantLeasesAfter(0, 4)
+					for _, c := range sc.mem.claims {
+						assert.Len(t, c.Status.IPs, 2, c.Name)
+					}
 					sc.wantSameAddresses(before, twice(sticky(roomyDual)))
 				})
 			}
@@ -84,4 +93,72 @@ func TestLeaseThatWasClaimedLaterIsRepaired(t *testing.T) {
 			t.Errorf("got %+v and the conflicts %v, want a claim, a holder and none", l.Spec, sc.conflicts)
 		}
 	}
+}
+
+func TestRunningPodGetsNoClaimThatItsNextStartWouldNotUse(t *testing.T) {
+	for name, tt := range map[string]struct {
+		controller string
+		request    ipam.Request
+		sticky     bool
+	}{
+		"network is not sticky":      {statefulSet, sparse, false},
+		"pod of a Job":               {"Job", sparse, true},
+		"address outside the ranges": {statefulSet, one, true},
+		"pod names its own claim":    {statefulSet, withClaim(outside(request(), netip.MustParseAddr("10.1.0.1")), "fixed"), true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sc := newScene(t)
+			sc.add(sc.a, sc.newPod("web-0", metav1.OwnerReference{Kind: tt.controller}), tt.request)
+
+			sc.network.Ranges = sparse.Ranges
+			sc.network.Sticky = tt.sticky
+			sc.restartAgent(sc.a)
+
+			assert.Empty(t, sc.mem.claims)
+		})
+	}
+}
+
+func TestAddressOfARunningPodIsAddedToItsClaimOnce(t *testing.T) {
+	for name, tt := range map[string]struct {
+		prepare func(scene)
+		want    []string
+	}{
+		"claim chose it":           {func(sc scene) { sc.applyClaim(choosing("net", "10.1.0.1")) }, []string{"10.1.0.1/16"}},
+		"claim has another family": {func(sc scene) { sc.newClaim("web-0.net1", "fd00::1/64") }, []string{"10.1.0.1/16", "fd00::1/64"}},
+		"leased in two spaces":     {func(sc scene) { sc.rename("red") }, []string{"10.1.0.1/16"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sc := newScene(t)
+			sc.add(sc.a, sc.replica("web-0"), lowest(sparse))
+			tt.prepare(sc)
+			sc.settle()
+
+			sc.turnStickyOn()
+
+			assert.Equal(t, tt.want, sc.mem.claims["ns/web-0.net1"].Status.IPs)
+		})
+	}
+}
+
+func TestPodThatStopsWhileStickyIsTurnedOnGetsNoClaim(t *testing.T) {
+	sc := newScene(t)
+	sc.add(sc.a, sc.replica("web-0"), sparse)
+	second := sc.add(sc.a, sc.replica("web-1"), sparse)
+	sc.before("create claim", func() { sc.del(second) })
+
+	sc.turnStickyOn()
+
+	assert.Equal(t, []string{"ns/web-0.net1"}, slices.Sorted(maps.Keys(sc.mem.claims)))
+}
+
+func TestAddressThatIsLeasedToAnotherPodIsNotClaimed(t *testing.T) {
+	sc := newScene(t)
+	addr := sc.add(sc.a, sc.replica("web-0"), sparse).addrs[0]
+	own := sc.lease(addr)
+	sc.notify(own, sc.mem.put(Object("", sparse.Network, addr, Holder{Node: "other", Token: "t"}), true))
+
+	sc.turnStickyOn()
+
+	assert.Empty(t, sc.mem.claims)
 }
