@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/weftnet/weft/internal/ipam"
@@ -145,4 +146,20 @@ func TestWorkloadIgnoresTemplateHash(t *testing.T) {
 			t.Errorf("%s: got %q, %v; want %q", metadata, p.Workload, err, want)
 		}
 	}
+}
+
+func TestAddressOnAnUnknownSegmentIsNotShared(t *testing.T) {
+	sc := newScene(t)
+	sc.add(sc.a, sc.barePod(), outside(request(), onlyAddr))
+
+	sc.wantAddError(ErrInUse, sc.b, sc.barePod(), sc.on(Network{Name: "ns/blue", Segment: "br2"}))
+}
+
+func TestPodMayHaveAnAddressOutsideRangesOnTwoInterfaces(t *testing.T) {
+	sc := newScene(t)
+	r := outside(request(), onlyAddr)
+
+	s := sc.add(sc.a, sc.barePod(), r, r)
+
+	assert.Equal(t, []netip.Addr{onlyAddr, onlyAddr}, s.addrs)
 }
