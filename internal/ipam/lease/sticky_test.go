@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/weftnet/weft/internal/ipam"
@@ -145,4 +146,130 @@ func TestPodOfAnyControllerUsesTheClaimWithItsName(t *testing.T) {
 	if got := sc.mem.claims["ns/job-0.net1"].Addresses(); !slices.Equal(got, s.addrs) {
 		t.Errorf("the claim has %s, want %s", got, s.addrs)
 	}
+}
+
+func TestRestartedPodGetsTheAddressThatBelongsToEachInterface(t *testing.T) {
+	data := sticky(lowest(sparse))
+	other := onNetwork(data, "other", "") // with the same range
+	named := data
+	named.CNIName = "named"
+	copied := other
+	copied.CNIName = data.CNIName
+	first := netip.MustParseAddr("10.1.0.1")
+
+	for name, tt := range map[string]struct {
+		before, after interfaces
+		kept          []int
+	}{
+		"overlapping ranges":             {interfaces{sticky(overlapping)}, interfaces{sticky(overlapping)}, []int{0, 1}},
+		"one is now outside the ranges":  {interfaces{sticky(one), data}, interfaces{outside(data, onlyAddr)}, []int{1, 0}},
+		"renamed and moved":              {interfaces{data}, interfaces{onInterface(other, "net2")}, []int{0}},
+		"renamed, first one kept":        {interfaces{data, data}, interfaces{other}, []int{0}},
+		"renamed, second one kept":       {interfaces{data, data}, interfaces{onInterface(other, "net2")}, []int{1}},
+		"renamed and attached twice":     {interfaces{data}, interfaces{other, other}, []int{0, fresh}},
+		"old network is still there":     {interfaces{data}, interfaces{other, sparse}, []int{fresh, fresh}},
+		"requested on the new network":   {interfaces{data}, interfaces{asking(other, first), sparse}, []int{0, fresh}},
+		"CNI name is another NAD's name": {interfaces{copied}, interfaces{named, copied}, []int{fresh, 0}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sc := newScene(t)
+			before := sc.add(sc.a, sc.replica("web-0"), tt.before...)
+			sc.stop(before)
+
+			after := sc.add(sc.b, sc.replica("web-0"), tt.after...)
+
+			sc.wantKept(tt.kept, before, after)
+		})
+	}
+}
+
+func TestClaimWithADigestInItsNameStaysWithItsInterface(t *testing.T) {
+	sc := newScene(t)
+	sc.stop(sc.add(sc.a, sc.replica("web-0"), stickyNetworks("backup,backup")...)) // takes the plain names
+	data := stickyNetworks("data")[0]
+	both := sc.add(sc.a, sc.replica("web-0"), data, data)
+	sc.stop(both)
+
+	second := sc.add(sc.a, sc.replica("web-0"), onInterface(data, "net2"))
+
+	sc.wantKept([]int{1}, both, second)
+}
+
+func TestPodOnARenamedNetworkIgnoresClaimsOfOtherPods(t *testing.T) {
+	sc := newScene(t)
+	sc.stop(sc.add(sc.a, sc.replica("web-0.x-1"), sticky(one)))
+
+	sc.wantAddError(ErrFull, sc.a, sc.replica("web-0"), sticky(onNetwork(one, "new", "")))
+}
+
+func TestNamesakeInAnotherNamespaceDoesNotOccupyAClaim(t *testing.T) {
+	sc := newScene(t)
+	first := sc.add(sc.a, sc.replica("web-0"), sticky(sparse))
+	sc.stop(first)
+	namesake := sc.replica("web-0")
+	namesake.Namespace = "other"
+	sc.add(sc.a, namesake, sticky(sparse))
+
+	moved := sc.add(sc.a, sc.replica("web-0"), onInterface(sticky(sparse), "net2"))
+
+	sc.wantSameAddresses(first, moved)
+}
+
+func TestOnlyTheNamesThatAnAgentGivesAreSticky(t *testing.T) {
+	for name, want := range map[string]bool{
+		"web-0.net1":                  true,
+		"web-0.net1.0123456789abcdef": true,
+		"web-0.net1-0123456789abcdef": false,
+		"web-0.net1.copy":             false,
+		"web-1.net1":                  false,
+	} {
+		c := Claim{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: ClaimSpec{Interface: "net1"}}
+
+		assert.Equal(t, want, c.Sticky("web-0"), name)
+	}
+}
+
+func TestPodThatNamesAClaimGetsNoSecondOne(t *testing.T) {
+	sc := newScene(t)
+	sc.newClaim("fixed")
+
+	sc.add(sc.a, sc.replica("web-0"), sticky(withClaim(sparse, "fixed")))
+
+	assert.Len(t, sc.mem.claims, 1)
+}
+
+func TestRestoredClaimGetsItsOwnerAtTheNextStart(t *testing.T) {
+	sc := newScene(t)
+	sc.applyClaim(restored("net", "10.0.0.1/24"))
+
+	sc.add(sc.a, sc.replica("web-0"), sticky(one))
+
+	want := []metav1.OwnerReference{{Kind: statefulSet, Name: "web", UID: "set"}}
+	assert.Equal(t, want, sc.mem.claims["ns/web-0.net1"].OwnerReferences)
+	assert.Zero(t, sc.count("list claims"), "lists of the namespace")
+}
+
+func TestPodStartsIfItsClaimIsCreatedWithoutAnAnswer(t *testing.T) {
+	sc := newScene(t)
+	sc.inject("create claim", loseAnswer, 1)
+
+	s := sc.add(sc.a, sc.replica("web-0"), sticky(one))
+
+	assert.Equal(t, s.addrs, sc.mem.claims["ns/web-0.net1"].Addresses())
+}
+
+// A list of a namespace's claims can have thousands of entries.
+func TestCommonStartsOnAStickyNetworkListNoClaims(t *testing.T) {
+	sc := newScene(t)
+	sc.stop(sc.add(sc.a, sc.replica("web-0"), sticky(sparse)))
+	sc.requests = 0
+
+	sc.add(sc.a, sc.replica("web-0"), sticky(sparse), sparse)
+	sc.wantRequests("a restart: read the claim and its lease, and write two leases", 4, 4)
+
+	sc.add(sc.a, sc.deployed("shop"), sticky(sparse))
+	sc.wantRequests("a Deployment: read the claim and the pod, and write the lease", 3, 3)
+
+	sc.add(sc.a, Reference{}, sticky(sparse))
+	sc.wantRequests("a container without a pod: write the lease", 1, 1)
 }
