@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/internal/ipam"
 )
 
@@ -169,4 +171,72 @@ func TestPodWhoseClaimsAreUnknownAsksForNoOtherAddress(t *testing.T) {
 	if n := len(sc.wanted()); n > 0 {
 		t.Errorf("%d leases are wanted, want none", n)
 	}
+}
+
+func TestAgentCannotAskForAnAddressThatItsClaimNeeds(t *testing.T) {
+	sc := newScene(t)
+	sc.idleClaims()
+
+	sc.wantAddError(ErrInUse, sc.b, sc.barePod(), asking(pair, onlyAddr))
+	l := sc.lease(onlyAddr)
+	assert.Empty(t, l.Annotations)
+
+	l.Annotations = map[string]string{wantedBy: "pod/net1"}
+	assert.False(t, Wanted(l))
+}
+
+func TestUnneededAddressThatItsPodHasAgainIsNotWanted(t *testing.T) {
+	sc := newScene(t)
+	sc.add(sc.a, sc.replica("web-0"), sticky(one))
+	sc.markUnneeded()
+
+	sc.wantAddError(ErrFull, sc.b, sc.barePod(), one)
+
+	assert.Empty(t, sc.wanted())
+}
+
+func TestWaitingPodAsksAgainIfAnEditExcludesItsWantedAddress(t *testing.T) {
+	sc := newScene(t)
+	sc.idleClaims()
+	sc.markUnneeded()
+	pod := sc.barePod()
+	sc.wantAddError(ErrFull, sc.b, pod, one)
+
+	sc.after(time.Second, sc.freeWanted)
+	s := sc.add(sc.b, pod, request("10.0.0.2-10.0.0.2/24"))
+
+	sc.wantAddress("10.0.0.2", s)
+}
+
+func TestRestoredClaimGetsItsChosenAddressFromOneThatDoesNotNeedIt(t *testing.T) {
+	sc := newScene(t)
+	sc.mem.put(WithUnneeded(keptBy("other"), true), true)
+	c := choosing("net", "10.0.0.1")
+	c.Status.IPs = []string{"10.0.0.1/24"}
+	sc.applyClaim(c)
+
+	sc.after(time.Second, sc.freeWanted)
+	s := sc.add(sc.a, sc.replica("web-0"), sticky(pair))
+
+	sc.wantAddress("10.0.0.1", s)
+	assert.Zero(t, sc.count("list unneeded"), "lists, which may be stale")
+}
+
+func TestPodAsksForNoSecondAddressIfTheFirstRequestHasNoAnswer(t *testing.T) {
+	sc := newScene(t)
+	sc.idleClaims()
+	sc.markUnneeded()
+	sc.inject("update", loseAnswer, 1)
+
+	sc.wantAddError(ErrFull, sc.b, sc.barePod(), pair)
+
+	assert.Len(t, sc.wanted(), 1)
+}
+
+func TestUnneededAddressOfADeletedClaimAwaitsNoDelay(t *testing.T) {
+	sc := newScene(t)
+
+	sc.mem.put(WithUnneeded(keptBy("deleted"), true), true)
+
+	sc.wantReason("no pod or IPAMClaim uses it")
 }
