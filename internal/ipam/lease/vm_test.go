@@ -6,7 +6,6 @@ package lease
 import (
 	"context"
 	"net/netip"
-	"slices"
 	"testing"
 	"time"
 
@@ -112,19 +111,29 @@ func TestMigrationAfterRenumberingIsReported(t *testing.T) {
 }
 
 func TestMigrationThatChangesInterfaces(t *testing.T) {
-	type requests = []ipam.Request
-	const fresh = -1
+	onLAN := func(r ipam.Request) interfaces { return interfaces{guest(r, lan)} }
 
 	for name, tt := range map[string]struct {
-		source, target requests
+		source, target interfaces
 		kept           []int // the source's index of each address of the target
 	}{
-		"ordinal names":  {requests{guest(sparse, "net1"), guest(sparse, "net2")}, requests{guest(sparse, lan), guest(sparse, wan)}, []int{0, 1}},
-		"one more":       {requests{guest(sparse, wan)}, requests{guest(sparse, lan), guest(sparse, wan)}, []int{fresh, 0}},
-		"another subnet": {requests{guest(sparse, lan)}, requests{guest(onNetwork(single, "new", ""), lan)}, []int{fresh}},
-		"another NAD":    {requests{guest(sparse, lan)}, requests{guest(onNetwork(sparse, "new", ""), lan)}, []int{0}},
-		"smaller range":  {requests{guest(sparse, lan)}, requests{guest(request("10.1.0.1-10.1.0.1/16"), lan)}, []int{0}},
-		"a range added":  {requests{guest(sticky(single), lan)}, requests{guest(sticky(dual), lan)}, []int{0, fresh}},
+		"ordinal names":  {interfaces{guest(sparse, "net1"), guest(sparse, "net2")}, interfaces{guest(sparse, lan), guest(sparse, wan)}, []int{0, 1}},
+		"one more":       {interfaces{guest(sparse, wan)}, interfaces{guest(sparse, lan), guest(sparse, wan)}, []int{fresh, 0}},
+		"another subnet": {onLAN(sparse), onLAN(onNetwork(single, "new", "")), []int{fresh}},
+		"another NAD":    {onLAN(sparse), onLAN(onNetwork(sparse, "new", "")), []int{0}},
+		"smaller range":  {onLAN(sparse), onLAN(request("10.1.0.1-10.1.0.1/16")), []int{0}},
+		"a range added":  {onLAN(sticky(single)), onLAN(sticky(dual)), []int{0, fresh}},
+		"overlap added":  {onLAN(sticky(sparse)), onLAN(sticky(overlapping)), []int{0, fresh}},
+		"another space":  {onLAN(onNetwork(sparse, "data", "red")), onLAN(onNetwork(sparse, "data", "blue")), []int{0}},
+
+		"requests its address": {onLAN(sticky(one)), onLAN(asking(pair, onlyAddr)), []int{0}},
+		"requests another":     {onLAN(one), onLAN(asking(pair, onlyAddr.Next())), []int{fresh}},
+		"the pod's own link":   {interfaces{sparse, guest(sparse, lan)}, interfaces{sparse, guest(sparse, lan)}, []int{fresh, 1}},
+
+		"ordinal one removed":    {interfaces{guest(sparse, "net1"), guest(sparse, lan)}, onLAN(sparse), []int{1}},
+		"ordinal on another NAD": {interfaces{guest(sparse, "net1")}, onLAN(onNetwork(sparse, "new", "")), []int{fresh}},
+		"another ordinal":        {interfaces{guest(sparse, "net1")}, interfaces{guest(sparse, "net2")}, []int{fresh}},
+		"another hashed name":    {interfaces{guest(sparse, wan)}, onLAN(sparse), []int{fresh}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			sc := newScene(t)
@@ -132,11 +141,7 @@ func TestMigrationThatChangesInterfaces(t *testing.T) {
 
 			target := sc.add(sc.b, sc.vmPod("vm/1"), tt.target...)
 
-			var kept []int
-			for _, addr := range target.addrs {
-				kept = append(kept, slices.Index(source.addrs, addr))
-			}
-			assert.Equal(t, tt.kept, kept)
+			sc.wantKept(tt.kept, source, target)
 		})
 	}
 }
@@ -282,4 +287,38 @@ func TestVMThatRunsDuringUpgrade(t *testing.T) {
 			sc.wantLeasesAfter(0, 0)
 		})
 	}
+}
+
+func TestMigrationKeepsTheAddressOfAReferencedClaim(t *testing.T) {
+	sc := newScene(t)
+	sc.extensionsClaim("vm.lan")
+	r := guest(withClaim(sparse, "vm.lan"), lan)
+	source := sc.add(sc.a, sc.vmPod("vm/1"), r)
+
+	target := sc.add(sc.b, sc.vmPod("vm/1"), r)
+
+	sc.wantSameAddresses(source, target)
+}
+
+func TestAddressOfAFailedTargetIsNotTheGuests(t *testing.T) {
+	sc := newScene(t)
+	sc.add(sc.a, sc.vmPod("vm/1"), guest(one, lan))
+	failed := sc.add(sc.b, sc.vmPod("vm/1"), guest(sparse, lan))
+	pod := sc.pods[failed.Pod.Name]
+	pod.Finished = true
+	sc.pods[failed.Pod.Name] = pod
+
+	target := sc.add(sc.b, sc.vmPod("vm/1"), guest(one, lan))
+
+	assert.NoError(t, sc.checkTarget(target))
+}
+
+func TestReplicasThatLookLikeLaunchersGetTheirOwnAddresses(t *testing.T) {
+	sc := newScene(t)
+	set := metav1.OwnerReference{Kind: "ReplicaSet", UID: "set"}
+
+	first := sc.add(sc.a, sc.newPod("", set), guest(sparse, lan))
+	second := sc.add(sc.b, sc.newPod("", set), guest(sparse, lan))
+
+	assert.NotEqual(t, first.addrs, second.addrs)
 }
