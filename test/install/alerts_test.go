@@ -30,12 +30,22 @@ const (
 	agentUp    = `up{job="weft",instance="n1",pod="weft-agent-x"} `
 	operatorUp = `up{job="weft",instance="o1",pod="weft-operator-x"} `
 	// Values of a counter.
-	rising = " 0+1x200"
+	rising = " 1+1x200" // since before the first scrape
 	once   = " 0 0 1x200"
 )
 
 func simple(by int, series, firing, silent string) alertCase {
 	return alertCase{by, []scenario{{series + " " + firing}}, []scenario{{series + " " + silent}}}
+}
+
+// countedOnce is for a fault that is not counted again within the alert's window.
+func countedOnce(by int, counter string) alertCase {
+	const newProcess, oldProcess = "process_start_time_seconds 0x200", "process_start_time_seconds -86400x200"
+	return alertCase{
+		by:     by,
+		firing: []scenario{{counter + once}, {counter + " 1x200", newProcess}},
+		silent: []scenario{{counter + " 0x200", newProcess}, {counter + " 3x200", oldProcess}, {counter + " 3x200"}},
+	}
 }
 
 func agentAlerts() map[string]alertCase {
@@ -61,7 +71,7 @@ func agentAlerts() map[string]alertCase {
 		"WeftStatusLate":                simple(8, "weft_reconcile_lag_seconds", "0+60x8", "0 60 120 0x8"),
 		"WeftStatusForbidden": {
 			5,
-			[]scenario{{`weft_status_writes_total{outcome="forbidden"}` + once}},
+			[]scenario{{`weft_status_writes_total{outcome="forbidden"}` + once}, {`weft_status_writes_total{outcome="forbidden"}` + rising}},
 			[]scenario{{`weft_status_writes_total{outcome="written"}` + rising}},
 		},
 		"WeftRecordsUnreadable": simple(11, `weft_records{state="corrupt"}`, "1x11", "1 0x11"),
@@ -86,7 +96,7 @@ func agentAlerts() map[string]alertCase {
 func featureAlerts() map[string]alertCase {
 	const allocations, size = `weft_ipam_allocation_duration_seconds_count{outcome=`, "weft_operator_ipam_pool_size 100x11"
 	return map[string]alertCase{
-		"WeftPodWithoutDevice": simple(5, "weft_driver_pods_without_device_total", once, "3x5"),
+		"WeftPodWithoutDevice": countedOnce(5, "weft_driver_pods_without_device_total"),
 		"WeftPrepareFails":     simple(12, `weft_driver_call_duration_seconds_count{call="prepare",outcome="failed"}`, rising, once),
 		"WeftDriverNotRegistered": {
 			11,
@@ -104,7 +114,7 @@ func featureAlerts() map[string]alertCase {
 			[]scenario{{allocations + `"full"}` + rising}, {allocations + `"failed"}` + rising}},
 			[]scenario{{allocations + `"failed"}` + once, allocations + `"done"}` + rising}},
 		},
-		"WeftAddressConflict":    simple(60, "weft_ipam_conflicts_total", once, "0x60"),
+		"WeftAddressConflict":    countedOnce(60, "weft_ipam_conflicts_total"),
 		"WeftAddressNotReleased": simple(31, "weft_ipam_leases_waiting", "1x31", "1x5 0x31"),
 		"WeftVMIUnreadable":      simple(6, "weft_vmi_unreadable", "1x6", "1 0x6"),
 		"WeftVMIStatusDiffers":   simple(11, "weft_vmi_differs", "1x11", "1 0x11"),
