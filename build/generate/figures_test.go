@@ -22,7 +22,7 @@ func TestFiguresPairTheirRowsAndShowATie(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	want := []string{"`host-local` | 19 s | 20 s | 0.95 (0.90 to 1.02), a tie |"}
+	want := []string{"`host-local` | 19 s | 20 s | 0.95 (0.90 to 1.02), a tie |", "two networks; Multus runs with whereabouts | 19 s |"}
 	for _, workload := range regexp.MustCompile(`(?:Attach|Detach) ([^|(]+)`).FindAllStringSubmatch(got, -1) {
 		want = append(want, "Attach "+workload[1], "Detach "+workload[1])
 	}

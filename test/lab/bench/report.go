@@ -55,9 +55,9 @@ func (r *report) save(dir string) error {
 	}
 
 	var fields struct {
-		Host, Version, Summary, Table, Met, CPU string
-		Load                                    float64
-		Missed                                  []string
+		Host, Version, Summary, Table, CPU string
+		Load                               float64
+		Missed                             []string
 	}
 	var rows []row
 	for _, p := range parts() {
@@ -73,7 +73,6 @@ func (r *report) save(dir string) error {
 	}
 	fields.Summary = markdown(where(func(r row) bool { return r.Chart }), figureFields()...)
 	fields.Table = markdown(where(func(r row) bool { return !r.Chart }), figureFields()...)
-	fields.Met = markdown(where(func(r row) bool { return r.Limit != nil && !r.missed() }), field{"Target", "---", row.target})
 	for _, r := range where(row.missed) {
 		fields.Missed = append(fields.Missed, fmt.Sprintf("%s (target: %s)", r.Name, r.missedTarget()))
 	}

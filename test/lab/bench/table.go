@@ -145,7 +145,7 @@ func figureFields() (all []field) {
 	for _, who := range columns() {
 		all = append(all, field{string(who), "--:", func(r row) string { return r.valueText(who) }})
 	}
-	return append(all, field{"Ratio", "--:", row.ratioText})
+	return append(all, field{"Ratio", "--:", row.ratioText}, field{"Target", "---", row.target})
 }
 
 func (r row) valueText(who column) string {
@@ -165,9 +165,9 @@ func (r row) ratioText() string {
 	return ""
 }
 
-// table renders rows for the terminal. The page leaves out the last two columns, to fit a screen.
+// table renders rows for the terminal. The page leaves out the last column, to fit a screen.
 func table(rows []row) string {
-	return markdown(rows, append(figureFields(), field{"Target", "---", row.target}, field{"Result", "---", row.result})...)
+	return markdown(rows, append(figureFields(), field{"Result", "---", row.result})...)
 }
 
 func markdown(rows []row, fields ...field) string {
