@@ -100,7 +100,7 @@ func TestKubeVirtGuidePassesLint(t *testing.T) {
 		case strings.Contains(block.Text, `"mtu": 9000`): // replaces the first NAD; TestManualPassesLint checks it
 		case strings.HasPrefix(block.Text, "apiVersion:"):
 			documents = append(documents, block.Text)
-		case strings.HasPrefix(block.Text, "dnsPolicy:"): // the lab gives it to KubeVirt
+		case strings.HasPrefix(block.Text, "networkData:"): // the lab gives it to KubeVirt
 		case strings.Contains(block.Text, "featureGates:"): // test/kubevirt checks it
 		case !strings.Contains(strings.Join(strings.Fields(example), " "), strings.Join(strings.Fields(block.Text), " ")):
 			t.Errorf("the guide quotes lines that vm-vf.yaml lacks:\n%s", block.Text)

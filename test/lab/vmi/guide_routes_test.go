@@ -5,9 +5,10 @@ package vmi_test
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/weftnet/weft/test/lab"
@@ -23,32 +24,41 @@ test "$1" = bound || exit 0
 set -- ${staticroutes:-${router:+0.0.0.0/0 $router}}
 while test $# -gt 1; do /usr/bin/ip route replace $1 via $2 dev $interface; shift 2; done`
 
-// reachesOtherSubnets follows that section of the guide, for a VM with the pod network and for one without.
+// reachesOtherSubnets follows that section of the guide.
 func (r *guideRig) reachesOtherSubnets() {
 	check(r.t, lab.Cluster(r.t).Script(r.t.Context(), "ip address add "+farClient+" dev lo"))
 	if r.answersFarClient() == nil {
 		r.t.Fatal("the guest answers the client without a route")
 	}
 
-	r.restartWith(manual.Code(r.t, "guides/kubevirt.md", "198.51.100.0/24"), "")
+	r.restartWith(manual.Code(r.t, "guides/kubevirt.md", "198.51.100.0/24"))
 	check(r.t, r.answersFarClient())
 	r.script(r.data.guest, "ip route show default | grep 'dev pod'")
-
-	r.withoutPodNetwork = true
-	nameServer := strings.ReplaceAll("\n"+manual.Code(r.t, "guides/kubevirt.md", "dnsPolicy"), "\n", `\n      `)
-	r.restartWith(manual.Code(r.t, "guides/kubevirt.md", "0.0.0.0/0"), "/name: default/d; s/networks:/"+nameServer+"&/")
-	if spec := r.launcher.Pod.Spec; spec.DNSPolicy != corev1.DNSNone || !slices.Equal(spec.DNSConfig.Nameservers, []string{guideRouter}) {
-		r.t.Errorf("the launcher has the DNS settings %s %v, want only the router", spec.DNSPolicy, spec.DNSConfig)
-	}
-	check(r.t, r.answersFarClient())
-	r.script(r.data.guest, "ip route show default | grep 'via "+guideRouter+" dev eth0'")
 }
 
-// restartWith replaces the example's ipam, and makes a further edit with sed.
-func (r *guideRig) restartWith(ipam, edit string) {
+// runsWithoutThePodNetwork starts the guide's VM server, under the name that the rig expects.
+func (r *guideRig) runsWithoutThePodNetwork() {
+	r.withoutPodNetwork = true
+	renamed := strings.NewReplacer("{name: server}", "{name: "+name+"}", "name: server.lan", "name: "+name+".lan")
+
+	r.apply(renamed.Replace(manual.Code(r.t, "guides/kubevirt.md", "{name: server}")))
+	r.boot(r.nodes[0])
+
+	r.wantAddress("without the pod network", "192.168.60.100")
+	require.NoError(r.t, r.answersFarClient())
+	assert.Contains(r.t, r.script(r.data.guest, "ip route show default"), "via "+guideRouter+" dev eth0")
+	assert.Equal(r.t, corev1.DNSNone, r.launcher.Pod.Spec.DNSPolicy)
+	assert.Equal(r.t, []string{guideRouter}, r.launcher.Pod.Spec.DNSConfig.Nameservers)
+
+	r.restartAsShown(r.nodes[1])
+	r.wantAddress("on another node", "192.168.60.100")
+}
+
+// restartWith replaces the example's ipam.
+func (r *guideRig) restartWith(ipam string) {
 	r.t.Helper()
-	out := r.run(fmt.Sprintf(`sed '/"range"/d; s|"ipam".*|%s}|; %s' examples/cluster/vm.yaml >routed.yaml
-		weft lint -f routed.yaml; kubectl apply -f routed.yaml`, strings.ReplaceAll(ipam, "\n", ""), edit))
+	out := r.run(fmt.Sprintf(`sed '/"range"/d; s|"ipam".*|%s}|' examples/cluster/vm.yaml >routed.yaml
+		weft lint -f routed.yaml; kubectl apply -f routed.yaml`, strings.ReplaceAll(ipam, "\n", "")))
 	if !strings.Contains(out, "0 faults, 0 warnings") {
 		r.t.Errorf("want no finding, got:\n%s", out)
 	}

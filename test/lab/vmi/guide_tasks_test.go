@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"strings"
 
+	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/weftnet/weft/internal/logs/logstest"
@@ -18,13 +19,40 @@ import (
 // admitsOtherRecipes gives KubeVirt the objects that this scenario cannot start.
 func (r *guideRig) admitsOtherRecipes() {
 	const dryRun = "--dry-run=server"
-	r.apply(manual.Code(r.t, "guides/kubevirt.md", "{name: on-lan}"), dryRun)
-	r.apply(manual.Code(r.t, "guides/kubevirt.md", "vlanTrunk"), dryRun)
-	r.apply(manual.Code(r.t, "guides/kubevirt.md", "sriov: {}"), dryRun)
+	onLAN := manual.Code(r.t, "guides/kubevirt.md", "{name: on-lan}")
+	server := manual.Code(r.t, "guides/kubevirt.md", "{name: server}")
+	fedora := manual.Code(r.t, "guides/kubevirt.md", "enp2s0: {dhcp4: true}")
+	edited := func(manifest, from, to string) string {
+		require.Contains(r.t, manifest, from)
+		return strings.Replace(manifest, from, to, 1)
+	}
+
+	for _, manifest := range []string{
+		onLAN,
+		withNetworkData(onLAN, manual.Code(r.t, "guides/kubevirt.md", "192.168.1.50/24")),
+		manual.Code(r.t, "guides/kubevirt.md", "preserveDefaultVlan"),
+		manual.Code(r.t, "guides/kubevirt.md", "vlanTrunk"),
+		withNetworkData(onLAN, manual.Code(r.t, "guides/kubevirt.md", "vlans:")),
+		server,
+		edited(server, "{networkName: servers}", "{networkName: default/servers, default: true}"),
+		withNetworkData(fedora, manual.Code(r.t, "guides/kubevirt.md", "128.0.0.0/1")),
+		edited(fedora, "networkName: vms", "networkName: overlay"),
+		manual.Code(r.t, "guides/kubevirt.md", "sriov: {}"),
+	} {
+		r.apply(manifest, dryRun)
+	}
+
 	patch := manual.Command(r.t, "guides/kubevirt.md", "kubectl patch kubevirt")
 	if got := r.run(patch + " " + dryRun + " -o jsonpath={.spec.configuration.migrations.network}"); got != "migration" {
 		r.t.Errorf("KubeVirt has the migration network %q, want migration", got)
 	}
+}
+
+// withNetworkData puts a block beside the userData of a manifest's last VM, in place of any networkData after it.
+func withNetworkData(manifest, block string) string {
+	const indent = "\n            "
+	manifest, _, _ = strings.Cut(manifest, indent+"networkData:")
+	return manifest + strings.ReplaceAll("\n"+block, "\n", indent) + "\n"
 }
 
 // publish applies the guide's Service, and runs an operator that only writes endpoints.
