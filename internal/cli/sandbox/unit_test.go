@@ -183,7 +183,9 @@ func TestWriteWide(t *testing.T) {
 			{Name: "eth0", Network: "pods", Default: true, MAC: "02:00:00:00:00:01", Addresses: prefixes("10.0.0.2/24", "fd00::2/64"), PluginMilliseconds: 12.34},
 			{Name: "net1", Network: "default/x", MAC: "02:00:00:00:00:02"},
 		}, DefaultRoutes: []DefaultRoute{
-			{"IPv4", "net1", netip.MustParseAddr("10.1.0.254")}, {"IPv6", "eth0", netip.MustParseAddr("fd00::1")}, {"IPv6", "net1", netip.Addr{}},
+			{Family: "IPv4", Interface: "net1", Gateway: netip.MustParseAddr("10.1.0.254")},
+			{Family: "IPv6", Interface: "eth0", Gateway: netip.MustParseAddr("fd00::1")},
+			{Family: "IPv6", Interface: "net1"},
 		}},
 		{Namespace: "default", Name: "b", Error: "no such network"},
 	}
