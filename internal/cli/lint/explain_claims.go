@@ -46,8 +46,8 @@ func (w *World) explainClaims(pods []*plan.Pod, unused bool) (all []ClaimPlan) {
 		return &all[positions[ref]]
 	}
 	for _, pod := range pods {
-		for _, ref := range w.workloads[validate.PodObject(pod.Namespace, pod.Name)].claims {
-			p := planOf(ref)
+		for _, claim := range w.workloads[validate.PodObject(pod.Namespace, pod.Name)].claims {
+			p := planOf(claim.ref)
 			p.Pods = append(p.Pods, pod.Name)
 		}
 	}

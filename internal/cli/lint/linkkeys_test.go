@@ -4,54 +4,63 @@
 package lint_test
 
 import (
-	"strings"
 	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/rule"
 )
 
 func TestIgnoredLinkKeysGetAWarning(t *testing.T) {
-	for keys, want := range map[string]string{
-		`"type":"macvlan","master":"eth1","vlan":20`:                              "vlan: has no effect, because macvlan does not tag frames",
-		`"type":"macvlan","master":"eth1","vlan":"20"`:                            "such as eth1.20",
-		`"type":"macvlan","master":"eth1","vlan":0,"vlanId":20`:                   "vlanId: has no effect",
-		`"type":"macvlan","vlan":20`:                                              "vlan: has no effect",
-		`"type":"macvlan","master":"eth1.120","vlan":20`:                          "vlan: has no effect",
-		`"type":"macvlan","master":"eth20","vlan":20`:                             "vlan: has no effect",
-		`"type":"macvlan","master":"vlan120","vlan":20`:                           "vlan: has no effect",
-		`"type":"ipvlan","master":"eth1","vlanId":20`:                             "ipvlan does not tag",
-		`"type":"macvtap","vlan":20`:                                              "macvtap does not tag",
-		`"plugins":[{"type":"macvlan","master":"eth1","vlan":20},{"type":"sbr"}]`: "plugins[0].vlan: has no effect",
-		`"type":"bridge","bridge":"br1","vlanId":20`:                              `reads the VLAN from "vlan"`,
-		`"type":"vlan","master":"eth1","vlan":20`:                                 `reads the VLAN from "vlanId"`,
-		`"type":"bridge","master":"eth1"`:                                         "master: has no effect",
-		`"type":"cnv-bridge","bridge":"br1","master":"eth1"`:                      "master: has no effect",
-
-		`"type":"macvlan","master":"eth1","vlan":0`:             "",
-		`"type":"macvlan","master":"bond0.20","vlan":20`:        "",
-		`"type":"macvlan","master":"vlan20","vlan":20`:          "",
-		`"type":"macvlan","master":"eth1.0020","vlanId":20`:     "",
-		`"type":"bridge","bridge":"br1","master":"br1"`:         "",
-		`"type":"bridge","bridge":"br1","vlan":20`:              "",
-		`"type":"bridge","bridge":"br1","vlan":20,"vlanId":20`:  "",
-		`"type":"vlan","master":"eth1","vlanId":20`:             "",
-		`"type":"ovs","bridge":"br1","master":"eth1","vlan":20`: "",
+	for _, c := range []struct{ name, keys, want string }{
+		{"vlan on macvlan", `"type":"macvlan","master":"eth1","vlan":20`, "vlan: has no effect, because macvlan does not tag frames"},
+		{"vlan as a string", `"type":"macvlan","master":"eth1","vlan":"20"`, "such as eth1.20"},
+		{"vlanId beside vlan 0", `"type":"macvlan","master":"eth1","vlan":0,"vlanId":20`, "vlanId: has no effect"},
+		{"no master", `"type":"macvlan","vlan":20`, "vlan: has no effect"},
+		{"master on another VLAN", `"type":"macvlan","master":"eth1.120","vlan":20`, "vlan: has no effect"},
+		{"master that only ends in the number", `"type":"macvlan","master":"eth20","vlan":20`, "vlan: has no effect"},
+		{"master named for another VLAN", `"type":"macvlan","master":"vlan120","vlan":20`, "vlan: has no effect"},
+		{"vlanId on ipvlan", `"type":"ipvlan","master":"eth1","vlanId":20`, "ipvlan does not tag"},
+		{"vlan on macvtap", `"type":"macvtap","vlan":20`, "macvtap does not tag"},
+		{"in a chain", `"plugins":[{"type":"macvlan","master":"eth1","vlan":20},{"type":"sbr"}]`, "plugins[0].vlan: has no effect"},
+		{"vlanId on bridge", `"type":"bridge","bridge":"br1","vlanId":20`, `reads the VLAN from "vlan"`},
+		{"vlan on the vlan plugin", `"type":"vlan","master":"eth1","vlan":20`, `reads the VLAN from "vlanId"`},
+		{"master on bridge", `"type":"bridge","master":"eth1"`, "master: has no effect"},
+		{"master on cnv-bridge", `"type":"cnv-bridge","bridge":"br1","master":"eth1"`, "master: has no effect"},
 	} {
-		got := findings(t, nadDoc("lan", keys))
-		if want == "" && len(got) == 0 {
-			continue
-		}
-		if want == "" || len(got) != 1 || got[0].Severity != rule.Warning || got[0].Rule != rule.MisplacedKey || !strings.Contains(got[0].String(), want) {
-			t.Errorf("%s: got %q, want the warning %q", keys, got, want)
-		}
+		t.Run(c.name, func(t *testing.T) {
+			got := findings(t, nadDoc("lan", c.keys))
+
+			require.Len(t, got, 1)
+			assert.Equal(t, rule.Warning, got[0].Severity)
+			assert.Equal(t, rule.MisplacedKey, got[0].Rule)
+			assert.Contains(t, got[0].String(), c.want)
+		})
+	}
+}
+
+func TestEffectiveOrRedundantLinkKeysGetNoWarning(t *testing.T) {
+	for _, c := range []struct{ name, keys string }{
+		{"vlan 0", `"type":"macvlan","master":"eth1","vlan":0`},
+		{"master on the same VLAN", `"type":"macvlan","master":"bond0.20","vlan":20`},
+		{"master named for the VLAN", `"type":"macvlan","master":"vlan20","vlan":20`},
+		{"master with leading zeros", `"type":"macvlan","master":"eth1.0020","vlanId":20`},
+		{"master repeats the bridge", `"type":"bridge","bridge":"br1","master":"br1"`},
+		{"vlan on bridge", `"type":"bridge","bridge":"br1","vlan":20`},
+		{"vlanId repeats vlan", `"type":"bridge","bridge":"br1","vlan":20,"vlanId":20`},
+		{"vlanId on the vlan plugin", `"type":"vlan","master":"eth1","vlanId":20`},
+		{"master and vlan on ovs", `"type":"ovs","bridge":"br1","master":"eth1","vlan":20`},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			assert.Empty(t, findings(t, nadDoc("lan", c.keys)))
+		})
 	}
 }
 
 func TestHostLinkCanNameTheVLAN(t *testing.T) {
 	for link, want := range map[string]int{"eth1.20": 0, "eth1": 1} {
 		nad := replaced(nadDoc("lan", `"type":"macvlan","vlan":20`), "{name: lan}", "{name: lan, annotations: {weftnet.github.io/host-link: "+link+"}}")
-		if got := findings(t, nad); len(got) != want {
-			t.Errorf("host-link %s: got %q, want %d warnings", link, got, want)
-		}
+		assert.Len(t, findings(t, nad), want, "host-link %s", link)
 	}
 }

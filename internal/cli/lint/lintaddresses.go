@@ -88,13 +88,14 @@ func (c *podChecker) claims(pod string) {
 	const field = "spec.resourceClaims"
 	claims := c.workloads[pod].claims
 	named := map[string]int{} // index in claims by podIfName
-	for i, claim := range claims {
+	for i, entry := range claims {
+		claim := entry.ref
 		for _, d := range c.devices[claim.object()] {
 			if !d.Certain {
 				continue
 			}
-			if j, taken := named[d.Config.PodIfName]; taken && j != i && (claim.kind == dravalidate.KindTemplate || claims[j] != claim) {
-				c.warn(rule.DuplicatePodIfName, pod, field, "podIfName %q applies to devices of both %s and %s; give each device its own", d.Config.PodIfName, claims[j].object(), claim.object())
+			if j, taken := named[d.Config.PodIfName]; taken && j != i && (claim.kind == dravalidate.KindTemplate || claims[j].ref != claim) {
+				c.warn(rule.DuplicatePodIfName, pod, field, "podIfName %q applies to devices of both %s and %s; give each device its own", d.Config.PodIfName, claims[j].ref.object(), claim.object())
 			} else if d.Config.PodIfName != "" {
 				named[d.Config.PodIfName] = i
 			}

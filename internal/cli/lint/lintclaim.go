@@ -19,24 +19,24 @@ import (
 func (o driverObject) claim() *validate.Claim {
 	c := &validate.Claim{Kind: o.kind, Namespace: o.namespace, Name: o.name}
 	spec := child(o.node, c.Path()...)
-	for _, n := range elements(child(spec, "requests")) {
+	for _, n := range listAt(spec, "requests") {
 		r := request(n)
 		if exactly := child(n, "exactly"); exactly != nil {
 			r.Exactly = new(request(exactly))
 		}
-		for _, sub := range elements(child(n, "firstAvailable")) {
+		for _, sub := range listAt(n, "firstAvailable") {
 			r.FirstAvailable = append(r.FirstAvailable, request(sub))
 		}
 		c.Requests = append(c.Requests, r)
 	}
-	for _, n := range elements(child(spec, "config")) {
+	for _, n := range listAt(spec, "config") {
 		e := validate.Entry{Requests: requestNames(n)}
-		e.Opaque.Driver = scalar(child(n, "opaque", "driver"))
+		e.Opaque.Driver = textAt(n, "opaque", "driver")
 		e.Opaque.Parameters = parameters(child(n, "opaque", "parameters"))
 		c.Config = append(c.Config, e)
 	}
-	for _, n := range elements(child(spec, "constraints")) {
-		c.Constraints = append(c.Constraints, validate.Constraint{Requests: requestNames(n), DistinctAttribute: scalar(child(n, "distinctAttribute"))})
+	for _, n := range listAt(spec, "constraints") {
+		c.Constraints = append(c.Constraints, validate.Constraint{Requests: requestNames(n), DistinctAttribute: textAt(n, "distinctAttribute")})
 	}
 	c.Selectors = deviceSelectors(spec)
 	return c
@@ -44,26 +44,26 @@ func (o driverObject) claim() *validate.Claim {
 
 // requestNames returns the requests to which a config entry or constraint applies.
 func requestNames(n *yaml.Node) (names []string) {
-	for _, name := range elements(child(n, "requests")) {
+	for _, name := range listAt(n, "requests") {
 		names = append(names, scalar(resolved(name)))
 	}
 	return names
 }
 
 func deviceSelectors(parent *yaml.Node) (all []validate.Selector) {
-	for _, n := range elements(child(parent, "selectors")) {
+	for _, n := range listAt(parent, "selectors") {
 		var s validate.Selector
-		s.CEL.Expression = scalar(child(n, "cel", "expression"))
+		s.CEL.Expression = textAt(n, "cel", "expression")
 		all = append(all, s)
 	}
 	return all
 }
 
 func request(n *yaml.Node) validate.Request {
-	count, _ := strconv.ParseInt(scalar(child(n, "count")), 10, 64)
+	count, _ := strconv.ParseInt(textAt(n, "count"), 10, 64)
 	return validate.Request{
-		Name: scalar(child(n, "name")), DeviceClassName: scalar(child(n, "deviceClassName")), Selectors: deviceSelectors(n),
-		AllocationMode: scalar(child(n, "allocationMode")), Count: count, AdminAccess: scalar(child(n, "adminAccess")) == "true",
+		Name: textAt(n, "name"), DeviceClassName: textAt(n, "deviceClassName"), Selectors: deviceSelectors(n),
+		AllocationMode: textAt(n, "allocationMode"), Count: count, AdminAccess: textAt(n, "adminAccess") == "true",
 	}
 }
 

@@ -15,21 +15,20 @@ import (
 
 // claimListing says which requests of one of a pod's claims its containers list.
 type claimListing struct {
-	name     string // in the pod's spec.resourceClaims
 	all      bool
 	requests []string
 }
 
 // newClaimListing reads a pod spec. A VM's spec has no containers, and KubeVirt lists its claims.
 func newClaimListing(spec *yaml.Node, name string) claimListing {
-	containers := slices.Concat(elements(child(spec, "containers")), elements(child(spec, "initContainers")))
-	l := claimListing{name: name, all: len(containers) == 0}
+	containers := slices.Concat(listAt(spec, "containers"), listAt(spec, "initContainers"))
+	l := claimListing{all: len(containers) == 0}
 	for _, container := range containers {
-		for _, listed := range elements(child(container, "resources", "claims")) {
-			if scalar(child(listed, "name")) != name {
+		for _, listed := range listAt(container, "resources", "claims") {
+			if textAt(listed, "name") != name {
 				continue
 			}
-			if request := scalar(child(listed, "request")); request != "" {
+			if request := textAt(listed, "request"); request != "" {
 				l.requests = append(l.requests, request)
 			} else {
 				l.all = true
@@ -39,20 +38,23 @@ func newClaimListing(spec *yaml.Node, name string) claimListing {
 	return l
 }
 
+func (l claimListing) omits(request string) bool {
+	return !l.all && !slices.Contains(l.requests, request)
+}
+
 // checkListedClaims warns about RDMA requests that no container lists. A pod gets a claim's links regardless,
 // but device nodes go only to the containers that ask. rdmaRequests is keyed by the claims' object names.
 func (w *World) checkListedClaims(rdmaRequests map[string][]string) (found []Finding) {
 	for i := range w.Set.Pods {
 		pod := validate.PodObject(w.Set.Pods[i].Namespace, w.Set.Pods[i].Name)
-		workload := w.workloads[pod]
-		for j, listing := range workload.listings {
-			claim := workload.claims[j].object()
-			unlisted := slices.IndexFunc(rdmaRequests[claim], func(request string) bool { return !slices.Contains(listing.requests, request) })
-			if listing.all || unlisted < 0 {
+		for _, claim := range w.workloads[pod].claims {
+			requests := rdmaRequests[claim.ref.object()]
+			unlisted := slices.IndexFunc(requests, claim.listing.omits)
+			if unlisted < 0 {
 				continue
 			}
 			text := fmt.Sprintf("no container lists request %s of %s, so none gets its RDMA device nodes; "+
-				"add {name: %s} to a container's resources.claims", rdmaRequests[claim][unlisted], claim, listing.name)
+				"add {name: %s} to a container's resources.claims", requests[unlisted], claim.ref.object(), claim.name)
 			found = append(found, w.locate(rule.UnlistedRDMAClaim.At(pod, "spec.resourceClaims", text)))
 		}
 	}

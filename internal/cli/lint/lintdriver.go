@@ -95,12 +95,12 @@ func isDriverObject(o manifests.Object) bool {
 // newDriverObject takes the namespace for a claim that names none.
 func newDriverObject(o manifests.Object, namespace string) driverObject {
 	meta := child(o.Node, "metadata")
-	d := driverObject{file: o.Place.File, from: o.Offset, node: o.Node, kind: o.Kind, name: scalar(child(meta, "name"))}
-	if prefix := scalar(child(meta, "generateName")); d.name == "" && prefix != "" {
+	d := driverObject{file: o.Place.File, from: o.Offset, node: o.Node, kind: o.Kind, name: textAt(meta, "name")}
+	if prefix := textAt(meta, "generateName"); d.name == "" && prefix != "" {
 		d.name = prefix + strconv.Itoa(o.Place.Line)
 	}
 	if o.Kind == validate.KindClaim || o.Kind == validate.KindTemplate {
-		d.namespace = cmp.Or(scalar(child(meta, "namespace")), namespace, "default")
+		d.namespace = cmp.Or(textAt(meta, "namespace"), namespace, "default")
 	}
 	return d
 }

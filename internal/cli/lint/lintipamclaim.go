@@ -42,8 +42,8 @@ func (c ipamClaim) unusable(field, format string, args ...any) []Finding {
 func (w *World) addIPAMClaim(o manifests.Object) (object string) {
 	meta := child(o.Node, "metadata")
 	c := ipamClaim{
-		namespace: cmp.Or(scalar(child(meta, "namespace")), w.Set.Namespace, "default"), name: scalar(child(meta, "name")),
-		network: scalar(child(o.Node, "spec", "network")), iface: scalar(child(o.Node, "spec", "interface")), source: o,
+		namespace: cmp.Or(textAt(meta, "namespace"), w.Set.Namespace, "default"), name: textAt(meta, "name"),
+		network: textAt(o.Node, "spec", "network"), iface: textAt(o.Node, "spec", "interface"), source: o,
 	}
 	keys := keyChecker{Object: o, name: c.object(), metaPath: []string{"metadata", "annotations"}, known: []string{ipam.ClaimAnnotation}}
 	for key := range pairs(child(meta, "annotations")) {
@@ -132,7 +132,7 @@ func (w *World) checkIPAMClaims() (found []Finding) {
 
 // checkStatus warns about addresses that are only in the status of a claim that was not read from a cluster.
 func (c ipamClaim) checkStatus(networks []claimNetwork) []Finding {
-	if len(networks) == 0 || child(c.source.Node, "metadata", "uid") != nil || len(elements(child(c.source.Node, "status", "ips"))) == 0 {
+	if len(networks) == 0 || child(c.source.Node, "metadata", "uid") != nil || len(listAt(c.source.Node, "status", "ips")) == 0 {
 		return nil
 	}
 	return c.unusable("status.ips", "is dropped when the claim is applied; list the addresses in the annotation %s", ipam.ClaimAnnotation)

@@ -4,9 +4,12 @@
 package lint_test
 
 import (
+	"regexp"
 	"slices"
-	"strings"
 	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/rule"
@@ -19,9 +22,10 @@ func annotatedPod(key string) string {
 func TestATypoInAnyAnnotationIsNamed(t *testing.T) {
 	check := func(manifest, want string) {
 		t.Helper()
-		if got := findings(t, manifest); len(got) != 1 || got[0].Rule != rule.UnknownKey || !strings.HasSuffix(got[0].Text, "did you mean "+want+"?") {
-			t.Errorf("%s: got %q, want the suggestion %s", manifest, got, want)
-		}
+		got := findings(t, manifest)
+		require.Len(t, got, 1, manifest)
+		assert.Equal(t, rule.UnknownKey, got[0].Rule, manifest)
+		assert.Regexp(t, regexp.QuoteMeta("did you mean "+want+"?")+"$", got[0].Text)
 	}
 	typo := func(key string) string { return key[:len(key)-3] + key[len(key)-2:] }
 	check(annotatedPod("weftnet.github.io/probe-adresses"), "weftnet.github.io/probe-addresses")

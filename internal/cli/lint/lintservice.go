@@ -30,10 +30,10 @@ func newNetworkService(o manifests.Object, namespace string) *networkService {
 		return nil
 	}
 	meta, s := child(o.Node, "metadata"), &networkService{source: o}
-	s.Namespace, s.Name = cmp.Or(scalar(child(meta, "namespace")), namespace, "default"), scalar(child(meta, "name"))
+	s.Namespace, s.Name = cmp.Or(textAt(meta, "namespace"), namespace, "default"), textAt(meta, "name")
 	s.Labels, s.Annotations = stringMap(child(meta, "labels")), stringMap(child(meta, "annotations"))
-	s.Spec.Selector, s.Spec.ClusterIP = stringMap(child(o.Node, "spec", "selector")), scalar(child(o.Node, "spec", "clusterIP"))
-	s.Spec.Type = corev1.ServiceType(scalar(child(o.Node, "spec", "type")))
+	s.Spec.Selector, s.Spec.ClusterIP = stringMap(child(o.Node, "spec", "selector")), textAt(o.Node, "spec", "clusterIP")
+	s.Spec.Type = corev1.ServiceType(textAt(o.Node, "spec", "type"))
 	if !service.Annotated(&s.Service) {
 		return nil
 	}
@@ -61,8 +61,8 @@ func (w *World) noteSlice(o manifests.Object) {
 		slice.Endpoints = []discoveryv1.Endpoint{{}}
 	}
 	if service.IsLeftover(slice) {
-		namespace := cmp.Or(scalar(child(meta, "namespace")), w.Set.Namespace, "default")
-		w.selectorSlices[namespace+"/"+slice.Labels[discoveryv1.LabelServiceName]] = scalar(child(meta, "name"))
+		namespace := cmp.Or(textAt(meta, "namespace"), w.Set.Namespace, "default")
+		w.selectorSlices[namespace+"/"+slice.Labels[discoveryv1.LabelServiceName]] = textAt(meta, "name")
 	}
 }
 

@@ -42,7 +42,7 @@ func (w *World) checkVMClaims(cluster *dravalidate.Cluster, defined map[string]*
 		if c.manifest == nil {
 			continue
 		}
-		for _, nic := range claimedNICs(child(child(c.manifest.Node, c.manifest.Template...), "spec")) {
+		for _, nic := range claimedNICs(templateOf(*c.manifest)) {
 			c.check(nic)
 		}
 		found = append(found, c.found...)
@@ -51,33 +51,41 @@ func (w *World) checkVMClaims(cluster *dravalidate.Cluster, defined map[string]*
 }
 
 // claimedNICs omits interfaces with a binding plugin, which may use a device in any way.
-func claimedNICs(spec *yaml.Node) (all []claimedNIC) {
-	networks := elements(child(spec, "networks"))
-	for i, iface := range elements(child(spec, "domain", "devices", "interfaces")) {
-		j := slices.IndexFunc(networks, func(n *yaml.Node) bool { return scalar(child(n, "name")) == scalar(child(iface, "name")) })
-		if j < 0 || child(iface, "sriov") == nil {
+func claimedNICs(vmi *yaml.Node) (all []claimedNIC) {
+	networks := listAt(vmi, "spec", "networks")
+	for i, iface := range listAt(vmi, "spec", "domain", "devices", "interfaces") {
+		name := textAt(iface, "name")
+		network := slices.IndexFunc(networks, func(n *yaml.Node) bool { return textAt(n, "name") == name })
+		if network < 0 || child(iface, "sriov") == nil {
 			continue
 		}
-		if source := child(networks[j], "resourceClaim"); source != nil {
-			all = append(all, claimedNIC{
-				field: fmt.Sprintf("spec.domain.devices.interfaces[%d]", i), networkField: fmt.Sprintf("spec.networks[%d].resourceClaim", j),
-				mac: scalar(child(iface, "macAddress")), claim: scalar(child(source, "claimName")), request: scalar(child(source, "requestName")),
-			})
+		source := child(networks[network], "resourceClaim")
+		if source == nil {
+			continue
 		}
+
+		all = append(all, claimedNIC{
+			field:        fmt.Sprintf("spec.domain.devices.interfaces[%d]", i),
+			networkField: fmt.Sprintf("spec.networks[%d].resourceClaim", network),
+			mac:          textAt(iface, "macAddress"),
+			claim:        textAt(source, "claimName"),
+			request:      textAt(source, "requestName"),
+		})
 	}
 	return all
 }
 
 func (c *vmClaimChecker) check(nic claimedNIC) {
-	i := slices.IndexFunc(c.listings, func(l claimListing) bool { return l.name == nic.claim })
+	i := slices.IndexFunc(c.claims, func(entry podClaim) bool { return entry.name == nic.claim })
 	if i < 0 {
 		c.warn(nic.networkField+".claimName", "%.64q is not a name in spec.resourceClaims", nic.claim)
 		return
 	}
-	claim := c.defined[c.claims[i].object()]
+	claim := c.defined[c.claims[i].ref.object()]
 	if claim == nil {
 		return
 	}
+
 	if !slices.ContainsFunc(claim.Requests, func(r dravalidate.Request) bool { return r.Name == nic.request }) {
 		c.warn(nic.networkField+".requestName", "%s has no request %.64q", claim.Object(), nic.request)
 	}
@@ -92,6 +100,7 @@ func (c *vmClaimChecker) checkRequest(nic claimedNIC, p dravalidate.Preview, req
 	if p.Several() {
 		c.warn(nic.networkField+".requestName", "%s asks for several devices, but KubeVirt takes one; use one request per interface", request)
 	}
+
 	switch key := p.Config.LinkParameter(); {
 	case p.VFIO:
 	case key != "":
@@ -100,6 +109,7 @@ func (c *vmClaimChecker) checkRequest(nic claimedNIC, p dravalidate.Preview, req
 		c.warn(nic.field+".sriov", "%s does not bind its VF for the guest; set the parameter driver: vfio-pci, "+
 			"or for VFs that you bind yourself, give the pool the filter drivers: [vfio-pci]", request)
 	}
+
 	wanted, err := net.ParseMAC(nic.mac)
 	given, _ := net.ParseMAC(p.Config.MAC) // empty or valid
 	switch {
@@ -113,7 +123,7 @@ func (c *vmClaimChecker) checkRequest(nic claimedNIC, p dravalidate.Preview, req
 
 // warn takes a field of the VMI, as the other findings about VMs do.
 func (c *vmClaimChecker) warn(field, format string, args ...any) {
-	line := c.manifest.Offset + fieldLine(child(c.manifest.Node, c.manifest.Template...), field)
+	line := c.manifest.Offset + fieldLine(templateOf(*c.manifest), field)
 	f := rule.UnusableVMBinding.At(c.object, field, fmt.Sprintf(format, args...))
 	c.found = append(c.found, newFinding(f, &Source{File: c.manifest.Place.File, Line: line}))
 }

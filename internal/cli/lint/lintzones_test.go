@@ -21,21 +21,23 @@ func TestZoneMistakes(t *testing.T) {
 	a, b := zone("a", "10.1.0.0/24"), zone("b", "10.2.0.0/24")
 	a6, b6 := zone("a", "fd01::/64"), zone("b", "fd02::/64")
 	both := a + "," + b
-	for _, c := range []struct{ ranges, routes, want string }{
-		{a + "],[" + b, "", `ipam.ranges[1]: has no range for nodes with "example.com/zone=a"`},
-		{both + "],[" + a6, "", `ipam.ranges[1]: has no range for nodes with "example.com/zone=b"`},
-		{zone("a,b", "10.1.0.0/24"), "", `ipam.ranges[0][0].nodes: "example.com/zone=a,b" is not a valid label`},
-		{zone("a-", "10.1.0.0/24"), "", "is not a valid label"},
-		{entry("zone=a", "", `"subnet":"10.1.0.0/24"`), "", "is not a valid label"},
-		{both, via("*", "10.1.0.1"), "ipam.routes[0].nodes: "},
-		{both, via("a", "10.2.0.1"), `ipam.routes[0].use.gw: 10.2.0.1 is in the subnet of nodes with "example.com/zone=b"`},
+	for _, c := range []struct{ name, ranges, routes, want string }{
+		{"a set for each zone", a + "],[" + b, "", `ipam.ranges[1]: has no range for nodes with "example.com/zone=a"`},
+		{"a zone without IPv6", both + "],[" + a6, "", `ipam.ranges[1]: has no range for nodes with "example.com/zone=b"`},
+		{"comma in a value", zone("a,b", "10.1.0.0/24"), "", `ipam.ranges[0][0].nodes: "example.com/zone=a,b" is not a valid label`},
+		{"value ends in a hyphen", zone("a-", "10.1.0.0/24"), "", "is not a valid label"},
+		{"equals sign in a key", entry("zone=a", "", `"subnet":"10.1.0.0/24"`), "", "is not a valid label"},
+		{"wildcard in a route", both, via("*", "10.1.0.1"), "ipam.routes[0].nodes: "},
+		{"gateway of another zone", both, via("a", "10.2.0.1"), `ipam.routes[0].use.gw: 10.2.0.1 is in the subnet of nodes with "example.com/zone=b"`},
 
-		{both, via("a", "10.1.0.1") + "," + via("b", "10.2.0.1"), ""},
-		{both + "],[" + b6 + "," + a6, via("a", "fe80::1"), ""},
-		{both + `],[{"subnet":"fd00::/64"}`, via("a", "fd00::1"), ""},
-		{a + "],[" + entry("rack", "", `"subnet":"fd00::/64"`), "", ""},
-		{entry("example.com/zone", "a", `"range":"10.1.0.2-10.1.0.9/24"`) + "," + entry("example.com/zone", "b", `"range":"10.1.0.10-10.1.0.19/24"`), via("b", "10.1.0.1"), ""},
+		{"a gateway for each zone", both, via("a", "10.1.0.1") + "," + via("b", "10.2.0.1"), ""},
+		{"link-local gateway", both + "],[" + b6 + "," + a6, via("a", "fe80::1"), ""},
+		{"IPv6 for all zones", both + `],[{"subnet":"fd00::/64"}`, via("a", "fd00::1"), ""},
+		{"sets with different labels", a + "],[" + entry("rack", "", `"subnet":"fd00::/64"`), "", ""},
+		{"zones share a subnet", entry("example.com/zone", "a", `"range":"10.1.0.2-10.1.0.9/24"`) + "," + entry("example.com/zone", "b", `"range":"10.1.0.10-10.1.0.19/24"`), via("b", "10.1.0.1"), ""},
 	} {
-		wantOnly(t, macvlan("lan", "weft-ipam", `,"ranges":[[`+c.ranges+`]],"routes":[`+c.routes+`]`), rule.QuestionableIPAM, c.want)
+		t.Run(c.name, func(t *testing.T) {
+			wantOnly(t, macvlan("lan", "weft-ipam", `,"ranges":[[`+c.ranges+`]],"routes":[`+c.routes+`]`), rule.QuestionableIPAM, c.want)
+		})
 	}
 }

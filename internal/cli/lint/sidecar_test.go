@@ -14,15 +14,17 @@ func TestSidecarsDevicesCount(t *testing.T) {
 	const plain, sidecar, ending = "{" + vf + "}", "{restartPolicy: Always, " + vf + "}", "{restartPolicy: Never, " + vf + "}"
 	const tooFew = "the pod has 1 for 2 networks"
 	nad := replaced(nadDoc("lan", `"type":"sriov"`), "{name: lan}", "{name: lan, annotations: {k8s.v1.cni.cncf.io/resourceName: a.io/vf}}")
-	for _, c := range []struct{ init, containers, want string }{
-		{sidecar, plain, ""},
-		{sidecar + "," + sidecar, "{}", ""},
-		{sidecar + "," + plain, "{}", ""},
-		{plain + "," + sidecar, "{}", tooFew},
-		{plain, plain, tooFew},
-		{ending, plain, tooFew},
+	for _, c := range []struct{ name, init, containers, want string }{
+		{"sidecar and container", sidecar, plain, ""},
+		{"two sidecars", sidecar + "," + sidecar, "{}", ""},
+		{"init container after a sidecar", sidecar + "," + plain, "{}", ""},
+		{"init container before a sidecar", plain + "," + sidecar, "{}", tooFew},
+		{"init container and container", plain, plain, tooFew},
+		{"restartPolicy Never", ending, plain, tooFew},
 	} {
-		spec := "spec: {initContainers: [" + c.init + "], containers: [" + c.containers + "]}, kind:"
-		wantOnly(t, nad+replaced(podDoc("p", `},{"name":"lan"`), "kind:", spec), rule.MissingDevice, c.want)
+		t.Run(c.name, func(t *testing.T) {
+			spec := "spec: {initContainers: [" + c.init + "], containers: [" + c.containers + "]}, kind:"
+			wantOnly(t, nad+replaced(podDoc("p", `},{"name":"lan"`), "kind:", spec), rule.MissingDevice, c.want)
+		})
 	}
 }

@@ -6,9 +6,10 @@ package lint
 import (
 	"cmp"
 	"net/netip"
-	"slices"
 	"strconv"
 	"strings"
+
+	"go.yaml.in/yaml/v3"
 
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
@@ -23,11 +24,17 @@ type workload struct {
 	stored   bool // a workload from a cluster, whose own pods may be in the input too
 	vm       bool
 	labels   map[string]string // of its pods, if they request networks
-	claims   []claimRef
-	listings []claimListing // parallel to claims
-	ips      []netip.Addr   // of a running pod
+	claims   []podClaim
+	ips      []netip.Addr // of a running pod
 
 	manifest *manifests.Object // only of a VM that has claims
+}
+
+// podClaim is an entry of a pod's spec.resourceClaims.
+type podClaim struct {
+	name    string // of the entry
+	ref     claimRef
+	listing claimListing
 }
 
 // claimRef names a ResourceClaim or ResourceClaimTemplate.
@@ -38,44 +45,82 @@ func (r claimRef) object() string {
 }
 
 func newWorkload(o manifests.Object) workload {
-	w := workload{replicas: 1, stored: o.Template != nil && child(o.Node, "metadata", "uid") != nil}
-	w.vm = strings.HasPrefix(o.Kind, "VirtualMachine")
-	spec, phase := child(o.Node, "spec"), scalar(child(o.Node, "status", "phase"))
-	switch n, err := strconv.Atoi(scalar(cmp.Or(child(spec, "replicas"), child(spec, "parallelism")))); {
-	case facts.Finished(phase):
-		w.replicas = 0
-	case o.Kind == "DaemonSet":
-		w.replicas = 2
-	case err == nil:
-		w.replicas = n
-	}
-	// Kubernetes rounds a percentage up, and its default is 25%.
-	surge := strings.TrimSuffix(scalar(child(spec, "strategy", "rollingUpdate", "maxSurge")), "%")
-	w.surges = o.Kind == "Deployment" && scalar(child(spec, "strategy", "type")) != "Recreate" && surge != "0"
-
-	for _, ip := range elements(child(o.Node, "status", "podIPs")) {
-		if addr, err := netip.ParseAddr(scalar(child(ip, "ip"))); err == nil {
-			w.ips = append(w.ips, addr)
-		}
+	w := workload{
+		replicas: replicasOf(o),
+		surges:   surgesOnUpdate(o),
+		stored:   o.Template != nil && child(o.Node, "metadata", "uid") != nil,
+		vm:       strings.HasPrefix(o.Kind, "VirtualMachine"),
+		claims:   podClaims(o),
+		ips:      podIPs(o),
 	}
 
-	generated := map[string]string{} // the claims made from templates
-	for _, s := range elements(child(o.Node, "status", "resourceClaimStatuses")) {
-		generated[scalar(child(s, "name"))] = scalar(child(s, "resourceClaimName"))
-	}
-	for _, c := range elements(child(o.Node, slices.Concat(o.Template, []string{"spec", "resourceClaims"})...)) {
-		ref := claimRef{dravalidate.KindClaim, o.Ref.Namespace, cmp.Or(scalar(child(c, "resourceClaimName")), generated[scalar(child(c, "name"))])}
-		if ref.name == "" {
-			ref.kind, ref.name = dravalidate.KindTemplate, scalar(child(c, "resourceClaimTemplateName"))
-		}
-		w.claims = append(w.claims, ref)
-		w.listings = append(w.listings, newClaimListing(child(child(o.Node, o.Template...), "spec"), scalar(child(c, "name"))))
-	}
-	if meta := child(child(o.Node, o.Template...), "metadata"); child(meta, "annotations", plan.NetworksAnnotation) != nil {
+	meta := child(templateOf(o), "metadata")
+	if child(meta, "annotations", plan.NetworksAnnotation) != nil {
 		w.labels = stringMap(child(meta, "labels"))
 	}
 	if w.vm && len(w.claims) > 0 {
 		w.manifest = &o
 	}
 	return w
+}
+
+// templateOf returns the template of a workload or VM. A pod or VMI is its own template.
+func templateOf(o manifests.Object) *yaml.Node { return child(o.Node, o.Template...) }
+
+func replicasOf(o manifests.Object) int {
+	if facts.Finished(textAt(o.Node, "status", "phase")) {
+		return 0
+	}
+	if o.Kind == "DaemonSet" {
+		return 2 // several
+	}
+
+	count := cmp.Or(child(o.Node, "spec", "replicas"), child(o.Node, "spec", "parallelism"))
+	if n, err := strconv.Atoi(scalar(count)); err == nil {
+		return n
+	}
+	return 1
+}
+
+func surgesOnUpdate(o manifests.Object) bool {
+	strategy := child(o.Node, "spec", "strategy")
+	if o.Kind != "Deployment" || textAt(strategy, "type") == "Recreate" {
+		return false
+	}
+
+	// Kubernetes rounds a percentage up, and its default is 25%.
+	maxSurge := textAt(strategy, "rollingUpdate", "maxSurge")
+	return maxSurge != "0" && maxSurge != "0%"
+}
+
+func podIPs(o manifests.Object) (ips []netip.Addr) {
+	for _, entry := range listAt(o.Node, "status", "podIPs") {
+		if ip, err := netip.ParseAddr(textAt(entry, "ip")); err == nil {
+			ips = append(ips, ip)
+		}
+	}
+	return ips
+}
+
+func podClaims(o manifests.Object) (claims []podClaim) {
+	generated := map[string]string{} // the claims made from templates, by the entry's name
+	for _, status := range listAt(o.Node, "status", "resourceClaimStatuses") {
+		generated[textAt(status, "name")] = textAt(status, "resourceClaimName")
+	}
+
+	spec := child(templateOf(o), "spec")
+	for _, entry := range listAt(spec, "resourceClaims") {
+		name := textAt(entry, "name")
+		ref := claimRef{
+			kind:      dravalidate.KindClaim,
+			namespace: o.Ref.Namespace,
+			name:      cmp.Or(textAt(entry, "resourceClaimName"), generated[name]),
+		}
+		if ref.name == "" {
+			ref.kind = dravalidate.KindTemplate
+			ref.name = textAt(entry, "resourceClaimTemplateName")
+		}
+		claims = append(claims, podClaim{name: name, ref: ref, listing: newClaimListing(spec, name)})
+	}
+	return claims
 }

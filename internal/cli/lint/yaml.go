@@ -57,6 +57,12 @@ func scalar(n *yaml.Node) string {
 	return n.Value
 }
 
+// textAt returns the scalar at a path of mapping keys, or "".
+func textAt(n *yaml.Node, path ...string) string { return scalar(child(n, path...)) }
+
+// listAt returns the elements of the sequence at a path of mapping keys, or nil.
+func listAt(n *yaml.Node, path ...string) []*yaml.Node { return elements(child(n, path...)) }
+
 // fieldLine returns the line of a field such as "spec.config[0].opaque", or of its nearest existing
 // parent. The longest key wins, because keys may contain dots, and among duplicates the last.
 func fieldLine(n *yaml.Node, field string) int {
