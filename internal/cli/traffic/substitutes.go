@@ -11,28 +11,28 @@ import (
 )
 
 // substitutes returns one end per IP family for a pod's link whose addresses are unknown. The addresses come from
-// the network's ranges, or else from reserved ones, where id tells links apart. Selectors match them only if the
-// pod will get an address. peer is the other end's address, if the question names one.
-func (o *Objects) substitutes(name, network string, id [2]byte, peer netip.Addr) []End {
+// the network's ranges, or else from reserved ones, where link and side tell links apart. Selectors match them only
+// if the pod will get an address. peer is the other end's address, if the question names one.
+func (o *Objects) substitutes(name, network string, link, side byte, peer netip.Addr) []End {
 	pod := o.Pods[name]
 	kind := o.networks[network].addressing
-	ends := []End{
-		{Pod: name, Network: network, judged: netip.AddrFrom4([4]byte{0: 240, 2: id[0], 3: id[1]})},
-		{Pod: name, Network: network, judged: netip.AddrFrom16([16]byte{0: 1, 14: id[0], 15: id[1]})},
-	}
+	ipv4 := End{Pod: name, Network: network, judged: netip.AddrFrom4([4]byte{0: 240, 2: link, 3: side})}
+	ipv6 := End{Pod: name, Network: network, judged: netip.AddrFrom16([16]byte{0: 1, 14: link, 15: side})}
+
 	if !pod.attached && (kind == addressingAllocated || kind == addressingUnknown) {
-		for i := range ends {
-			if ip := o.unused(network, ends[i].judged.Is4(), peer); ip.IsValid() {
-				ends[i].judged = ip
-				ends[i].inRange = true
+		for _, end := range []*End{&ipv4, &ipv6} {
+			if ip := o.unused(network, end.judged.Is4(), peer); ip.IsValid() {
+				end.judged = ip
+				end.inRange = true
 			}
-			pod.Addresses = append(pod.Addresses, policy.Address{Network: network, IP: ends[i].judged})
+			pod.Addresses = append(pod.Addresses, policy.Address{Network: network, IP: end.judged})
 		}
 	}
-	onlyIPv6 := ends[1].inRange && !ends[0].inRange
-	ends[0].spare = onlyIPv6
-	ends[1].spare = !onlyIPv6
-	return ends
+
+	onlyIPv6 := ipv6.inRange && !ipv4.inRange
+	ipv4.needsKnownPeer = onlyIPv6
+	ipv6.needsKnownPeer = !onlyIPv6
+	return []End{ipv4, ipv6}
 }
 
 // unused returns an address of a network's ranges that neither a pod nor the peer has, or the zero Addr.
