@@ -5,11 +5,12 @@ package netdriver
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"sync"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/weftnet/weft/internal/dra/device"
@@ -24,35 +25,45 @@ import (
 // A completed pod has passed its shared claim on, and the runtime still lists its sandbox. Without
 // ErrSandboxGone the NRI plugin would report it as WithoutDevice.
 func TestStoppedSandboxOfSharedClaim(t *testing.T) {
-	log, server, host := slog.New(slog.DiscardHandler), kubetest.New(t), kerneltest.NewHost()
+	log := slog.New(slog.DiscardHandler)
+	server := kubetest.New(t)
 	server.Apply(`
 kind: Pod
 metadata: {name: first, uid: u1}
 spec: {nodeName: n1, resourceClaims: [{name: net, resourceClaimName: net}]}
 status: {phase: Succeeded}
 `)
-	cluster, clusterErr := informers.New(informers.Config{NodeName: "n1", Kubeconfig: server.Kubeconfig(nil)}, log)
-	store, storeErr := state.New(log, device.SRIOV)
-	h, err := handover.New(handover.Config{StateDir: t.TempDir(), Store: store, Kernel: host, Log: log})
-	if err := errors.Join(clusterErr, storeErr, err); err != nil {
-		t.Fatal(err)
-	}
-	defer h.Close()
+	cluster, err := informers.New(informers.Config{NodeName: "n1", Kubeconfig: server.Kubeconfig(nil)}, log)
+	require.NoError(t, err)
+
 	var running sync.WaitGroup
 	defer running.Wait()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	running.Go(func() { _ = cluster.Run(ctx) })
 	<-cluster.Synced()
+
+	store, err := state.New(log, device.SRIOV)
+	require.NoError(t, err)
 	store.Put(device.Allocation{
 		DeviceName: "vf", Manager: device.SRIOV, PreparedDevice: sriov.Device{Driver: "iavf"}, Pool: "fast",
 		PodUID: "u2", ClaimUID: "c1", Claim: types.NamespacedName{Namespace: "default", Name: "net"},
 	})
+
+	host := kerneltest.NewHost()
+	h, err := handover.New(handover.Config{StateDir: t.TempDir(), Store: store, Kernel: host, Log: log})
+	require.NoError(t, err)
+	defer h.Close()
 	guarded := guardedHandover{h, &Driver{cluster: cluster, store: store, log: log}}
-	for path, stopped := range map[string]bool{host.AddNamespace("/run/netns/live").Path: false, "/run/netns/gone": true} {
-		_, err := guarded.Attach(ctx, handover.Sandbox{PodUID: "u1", ID: "s1", Namespace: path, Yields: true})
-		if err == nil || errors.Is(err, handover.ErrSandboxGone) != stopped {
-			t.Errorf("sandbox at %s: %v", path, err)
-		}
+	attach := func(netns string) error {
+		_, err := guarded.Attach(ctx, handover.Sandbox{PodUID: "u1", ID: "s1", Namespace: netns, Yields: true})
+		return err
 	}
+
+	liveErr := attach(host.AddNamespace("/run/netns/live").Path)
+	stoppedErr := attach("/run/netns/gone")
+
+	assert.Error(t, liveErr, "another pod holds the claim")
+	assert.NotErrorIs(t, liveErr, handover.ErrSandboxGone)
+	assert.ErrorIs(t, stoppedErr, handover.ErrSandboxGone)
 }

@@ -48,9 +48,14 @@ type trackedSandbox struct {
 }
 
 func newTeardown(records attachments) *teardown {
-	e := &teardown{records: records, wake: wake.New(), changed: map[string]map[journal.Key]string{}, seen: map[string]map[journal.Key]*trackedSandbox{}}
-	records.Notify(e.enqueue)
-	return e
+	t := &teardown{
+		records: records,
+		wake:    wake.New(),
+		changed: map[string]map[journal.Key]string{},
+		seen:    map[string]map[journal.Key]*trackedSandbox{},
+	}
+	records.Notify(t.enqueue)
+	return t
 }
 
 // enqueue copies the pod's sandbox IDs at once, because a record may be gone before run sees it.
@@ -74,32 +79,40 @@ const (
 )
 
 func (t *teardown) run(ctx context.Context, d detacher, log *slog.Logger) {
-	var again <-chan time.Time
-	failed := map[string]bool{}
+	var retry <-chan time.Time
+	pending := map[string]bool{} // UIDs of the pods that have changed, or whose last pass failed
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-t.wake:
-		case <-again:
+		case <-retry:
 		}
-		t.mu.Lock()
-		pods := t.changed
-		t.changed = map[string]map[journal.Key]string{}
-		t.mu.Unlock()
-		for uid, sandboxes := range pods {
+
+		for uid, sandboxes := range t.takeChanged() {
 			t.track(uid, sandboxes)
-			failed[uid] = true
+			pending[uid] = true
 		}
-		pending := slices.Sorted(maps.Keys(failed))
-		failed, again = map[string]bool{}, nil
-		for _, uid := range pending {
+
+		retry = nil
+		for _, uid := range slices.Sorted(maps.Keys(pending)) {
 			if err := t.reconcile(ctx, uid, d); err != nil && ctx.Err() == nil {
 				log.Warn("cannot return devices of a deleted sandbox to the host; retrying", "pod_uid", uid, "error", err, "next", detachPause)
-				failed[uid], again = true, time.After(detachPause)
+				retry = time.After(detachPause)
+				continue
 			}
+			delete(pending, uid)
 		}
 	}
+}
+
+// takeChanged returns what enqueue has collected since the last call.
+func (t *teardown) takeChanged() map[string]map[journal.Key]string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	changed := t.changed
+	t.changed = map[string]map[journal.Key]string{}
+	return changed
 }
 
 // track adds sandboxes to seen.
@@ -121,24 +134,24 @@ func (t *teardown) reconcile(ctx context.Context, podUID string, d detacher) (fi
 	seen := t.seen[podUID]
 	present := map[journal.Key]bool{}
 	for _, s := range t.records.ByPod(podUID) {
-		end := seen[s.Key]
-		if end == nil {
+		sandbox := seen[s.Key]
+		if sandbox == nil {
 			continue // queued for the next pass
 		}
 		present[s.Key] = true
 		if !s.Undoing {
-			end.detached = false
+			sandbox.detached = false
 			continue
 		}
-		err := t.detach(ctx, s.Key, end, d)
+		err := t.detach(ctx, s.Key, sandbox, d)
 		first = cmp.Or(first, err)
 	}
 
-	for key, end := range seen {
+	for key, sandbox := range seen {
 		if present[key] {
 			continue
 		}
-		if err := t.detach(ctx, key, end, d); err != nil {
+		if err := t.detach(ctx, key, sandbox, d); err != nil {
 			first = cmp.Or(first, err)
 			continue
 		}
@@ -152,16 +165,16 @@ func (t *teardown) reconcile(ctx context.Context, podUID string, d detacher) (fi
 }
 
 // detach returns a sandbox's devices to the host, unless its ADD has been repeated in the meantime.
-func (t *teardown) detach(ctx context.Context, key journal.Key, end *trackedSandbox, d detacher) error {
-	if end.detached {
+func (t *teardown) detach(ctx context.Context, key journal.Key, sandbox *trackedSandbox, d detacher) error {
+	if sandbox.detached {
 		return nil
 	}
-	within, cancel := context.WithTimeout(ctx, detachTimeout)
+	ctx, cancel := context.WithTimeout(ctx, detachTimeout)
 	defer cancel()
-	err := d.DetachIf(within, end.id, func() bool {
-		s, err := t.records.Refresh(within, key)
+	err := d.DetachIf(ctx, sandbox.id, func() bool {
+		s, err := t.records.Refresh(ctx, key)
 		return err == nil && (s == nil || s.Undoing)
 	})
-	end.detached = err == nil
+	sandbox.detached = err == nil
 	return err
 }

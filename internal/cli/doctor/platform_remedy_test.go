@@ -4,14 +4,19 @@
 package doctor
 
 import (
-	"strings"
 	"testing"
+
+	"github.com/stretchr/testify/assert"
 )
 
-func TestPlatformIsAdvisedOnlyWhereItChangesADirectory(t *testing.T) {
-	for name, want := range map[string]bool{"k3s": true, "k0s": true, "microk8s": true, "gke": true, "kind": false, "rke2": false, "talos": false} {
-		if got := platformRemedy(name); (got != "") != want || want && !strings.Contains(got, "--set platform="+name) {
-			t.Errorf("%s: got the remedy %q, want one: %t", name, got, want)
-		}
+func TestPlatformIsAdvisedWhereItChangesADirectory(t *testing.T) {
+	for _, name := range []string{"k3s", "k0s", "microk8s", "gke"} {
+		assert.Contains(t, platformRemedy(name), "--set platform="+name)
+	}
+}
+
+func TestPlatformWithTheDefaultDirectoriesIsNotAdvised(t *testing.T) {
+	for _, name := range []string{"kind", "rke2", "talos"} {
+		assert.Empty(t, platformRemedy(name), name)
 	}
 }

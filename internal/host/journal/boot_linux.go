@@ -16,16 +16,32 @@ import (
 
 // ShareBootID writes the boot ID into dir if it is not the kernel's.
 func ShareBootID(dir string) error {
-	var fs unix.Statfs_t
-	if unix.Statfs(bootIDPath, &fs) != nil || fs.Type == unix.PROC_SUPER_MAGIC || SharedBootID(dir) == BootID() {
-		return nil //nolint:nilerr // there is no boot ID to share
+	if !bootIDIsOverridden() {
+		return nil
 	}
-	err := os.MkdirAll(dir, 0o755)
-	if err == nil {
-		err = atomicfile.File(filepath.Join(dir, sharedBootID), 0o644, strings.NewReader(BootID()+"\n"))
+	id := BootID()
+	if SharedBootID(dir) == id {
+		return nil
 	}
-	if err != nil {
+
+	if err := writeSharedBootID(dir, id); err != nil {
 		return fmt.Errorf("share the node's boot ID with the agent: %w", err)
 	}
 	return nil
+}
+
+// bootIDIsOverridden reports whether a file is mounted over the kernel's boot ID.
+func bootIDIsOverridden() bool {
+	var fs unix.Statfs_t
+	if err := unix.Statfs(bootIDPath, &fs); err != nil {
+		return false // there is no boot ID at all
+	}
+	return fs.Type != unix.PROC_SUPER_MAGIC
+}
+
+func writeSharedBootID(dir, id string) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	return atomicfile.File(filepath.Join(dir, sharedBootID), 0o644, strings.NewReader(id+"\n"))
 }
