@@ -5,7 +5,6 @@ package v2alpha1
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -314,7 +313,10 @@ func (c DeviceConfig) checkCombination() error {
 	if c.IPAMNetwork != "" { // a gateway may be in one of its subnets
 		return nil
 	}
-	return cmp.Or(c.checkGateways(c.IPv4Addr), c.checkGateways(c.IPv6Addr))
+	if err := c.checkGateways(c.IPv4Addr); err != nil {
+		return err
+	}
+	return c.checkGateways(c.IPv6Addr)
 }
 
 func (c DeviceConfig) usesIPv6() bool {

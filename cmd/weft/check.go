@@ -86,5 +86,8 @@ func checkNetwork(cmd *cobra.Command, s *sources, o netcheck.Options, name, form
 	if report == nil {
 		return err
 	}
-	return cmp.Or(err, write(cmd.OutOrStdout(), format, report, report.WriteTable, len(report.Problems) > 0))
+
+	// A report is printed even if the check then failed.
+	writeErr := write(cmd.OutOrStdout(), format, report, report.WriteTable, len(report.Problems) > 0)
+	return cmp.Or(err, writeErr)
 }

@@ -5,7 +5,6 @@ package debug
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -124,7 +123,10 @@ func parseAnswer(code int, b []byte, out any) error {
 	}
 
 	var head Head
-	if err := cmp.Or(json.Unmarshal(b, &head), json.Unmarshal(b, out)); err != nil {
+	if err := json.Unmarshal(b, &head); err != nil {
+		return fmt.Errorf("invalid JSON response: %w", err)
+	}
+	if err := json.Unmarshal(b, out); err != nil {
 		return fmt.Errorf("invalid JSON response: %w", err)
 	}
 	if head.Now.IsZero() {

@@ -46,7 +46,10 @@ func (e *Explanation) WriteWide(w io.Writer) error {
 	d.writeVerdict(&p)
 	d.writeOpenPoints(&p)
 	p.Line("")
-	return cmp.Or(p.Err, e.plan.WriteTable(w))
+	if p.Err != nil {
+		return p.Err
+	}
+	return e.plan.WriteTable(w)
 }
 
 // verdict returns the diagnosis, or a substitute for a pod of which the agent has only a plan.

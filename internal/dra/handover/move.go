@@ -4,7 +4,6 @@
 package handover
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -50,7 +49,11 @@ func (h *Handover) plan(ctx context.Context, s Sandbox, ns kernel.Namespace, row
 		taken[name] = "device " + row.DeviceName
 
 		link, err := h.find(ctx, m, row)
-		if err = cmp.Or(err, checkUnused(row.Manager, link)); err != nil {
+		if err != nil {
+			errs = append(errs, fmt.Errorf("device %s of pool %s: %w", row.DeviceName, row.Pool, err))
+			continue
+		}
+		if err := checkUnused(row.Manager, link); err != nil {
 			errs = append(errs, fmt.Errorf("device %s of pool %s: %w", row.DeviceName, row.Pool, err))
 			continue
 		}

@@ -4,7 +4,6 @@
 package handover
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -104,18 +103,31 @@ func (h *Handover) ensurePresent(ctx context.Context, rec *journal.Record, body 
 	case !errors.Is(err, kernel.ErrNoLink):
 		return link, device.Presence{Err: err}
 	}
-	link, err = m.Link(host(), row.PreparedDevice, row.Saved)
-	if err = cmp.Or(err, checkUnused(row.Manager, link)); err == nil {
-		err = h.repair(ctx, []device.Allocation{row})
-	}
-	if err == nil { // a new VF can have another MAC than the one in the claim's status
-		err = device.Restore(h.cfg.Kernel, link, body.Links[i].Home, h.cfg.Log)
-	}
-	if err == nil {
-		body.Links[i].Index = link.Index
-		link, err = h.move(ctx, rec, body, i, row)
-	}
+
+	link, err = h.moveAgain(ctx, rec, body, i, row)
 	return link, device.Presence{Returned: err == nil, Err: err}
+}
+
+// moveAgain moves link i, which is back on the host, into the sandbox.
+func (h *Handover) moveAgain(ctx context.Context, rec *journal.Record, body record.Handover, i int, row device.Allocation) (kernel.Link, error) {
+	link, err := h.cfg.Managers[row.Manager].Link(host(), row.PreparedDevice, row.Saved)
+	if err != nil {
+		return link, err
+	}
+	if err := checkUnused(row.Manager, link); err != nil {
+		return link, err
+	}
+
+	if err := h.repair(ctx, []device.Allocation{row}); err != nil {
+		return link, err
+	}
+	// A new VF can have another MAC than the one in the claim's status.
+	if err := device.Restore(h.cfg.Kernel, link, body.Links[i].Home, h.cfg.Log); err != nil {
+		return link, err
+	}
+
+	body.Links[i].Index = link.Index
+	return h.move(ctx, rec, body, i, row)
 }
 
 // attempting reports whether a link's last move has not finished.

@@ -5,7 +5,6 @@ package kernel
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -64,8 +63,11 @@ func (n *Netns) tuning(l netlink.Link) (Tuning, error) {
 		return t, err
 	}
 	answers, err := request.Execute(unix.NETLINK_ROUTE, unix.RTM_NEWLINK)
-	if err != nil || len(answers) == 0 {
-		return t, cmp.Or(noLink(err), ErrNoLink)
+	if err != nil {
+		return t, noLink(err)
+	}
+	if len(answers) == 0 {
+		return t, ErrNoLink
 	}
 
 	for _, kind := range tunedAttributes {

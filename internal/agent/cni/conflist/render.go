@@ -79,7 +79,9 @@ func (o Options) Validate() error {
 		bad("primaryConf", "%s is the file that Weft publishes; name the pod network's file instead", cnierr.Quote(o.PrimaryConf))
 	}
 	for _, key := range slices.Sorted(maps.Keys(o.Extra)) {
-		if err := cmp.Or(CheckExtraKey(key), netconf.CheckJSON(o.Extra[key])); err != nil {
+		if err := CheckExtraKey(key); err != nil {
+			bad(key, "%w", err)
+		} else if err := netconf.CheckJSON(o.Extra[key]); err != nil {
 			bad(key, "%w", err)
 		}
 	}

@@ -173,7 +173,10 @@ func (m *Manager) Inspect(dev device.Device, config v2alpha1.DeviceConfig) (devi
 	}
 	d, _ := dev.(Device)
 	now, link, err := m.usable(d.IfName, links)
-	if err = cmp.Or(err, device.CheckMTU(link, config)); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := device.CheckMTU(link, config); err != nil {
 		return nil, err
 	}
 	if !d.is(link) {

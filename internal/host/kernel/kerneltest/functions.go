@@ -4,7 +4,6 @@
 package kerneltest
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -270,12 +269,16 @@ func (h *Host) SetVF(pf pci.Addr, vf int, change kernel.VFChange) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	f, err := h.vf(pf, vf)
-	if err == nil {
-		err = cmp.Or(change.Validate(), h.functions[pf].vlanError(change))
-	}
 	if err != nil {
 		return fmt.Errorf("set VF %d of %s: %w", vf, pf, err)
 	}
+	if err := change.Validate(); err != nil {
+		return fmt.Errorf("set VF %d of %s: %w", vf, pf, err)
+	}
+	if err := h.functions[pf].vlanError(change); err != nil {
+		return fmt.Errorf("set VF %d of %s: %w", vf, pf, err)
+	}
+
 	f.vf = change.Apply(f.vf)
 	if change.MAC != nil {
 		f.vf.MAC, f.adminMAC = slices.Clone(change.MAC), nil
