@@ -28,12 +28,6 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-var (
-	_ planner.Reporter  = (*cached.Source)(nil)
-	_ planner.Refresher = (*cached.Source)(nil)
-	_ planner.Budget    = (*cached.Source)(nil)
-)
-
 const long = 30 * time.Second
 
 // rig is a Source over a Cluster that runs against a server.

@@ -40,6 +40,11 @@ type Agent struct {
 	leases    *lease.Memory
 }
 
+var (
+	_ planner.Allocator  = (*Agent)(nil)
+	_ planner.IPAMSource = (*Agent)(nil)
+)
+
 // Listen starts an Agent that serves socket until the test ends.
 func Listen(t testing.TB, socket string) *Agent {
 	t.Helper()
@@ -154,6 +159,8 @@ func (a *Agent) open(*netconf.Conf) (planner.Source, error) {
 
 // reporter is an Agent that implements planner.Reporter.
 type reporter struct{ *Agent }
+
+var _ planner.Reporter = reporter{}
 
 // Annotate discards the annotation.
 func (reporter) Annotate(context.Context, planner.PodRef, string, func(string) string) error {

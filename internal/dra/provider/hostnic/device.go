@@ -30,6 +30,8 @@ type Device struct {
 	device.Topology
 }
 
+var _ device.OnFunction = Device{}
+
 // is reports whether a link belongs to the NIC. Linux numbers virtio devices in the order in which it
 // finds them, so after a hot-plug or reboot another NIC can have the same Parent.
 func (d Device) is(link kernel.Link) bool {

@@ -54,6 +54,8 @@ type Manager struct {
 	conf Config
 }
 
+var _ device.RDMAManager = (*Manager)(nil)
+
 // New returns a Manager that is disabled until Configure.
 func New(conf Config) *Manager {
 	return &Manager{conf: conf, Loop: provider.New(v2alpha1.HostNICConfig{}, provider.Config{

@@ -34,6 +34,11 @@ type Device struct {
 	unavailable      string
 }
 
+var (
+	_ device.Conditional = Device{}
+	_ device.OnFunction  = Device{}
+)
+
 // Name uses the PCI address if possible, because the kernel numbers devices in the order of their arrival.
 func (d Device) Name() string {
 	if d.Software {

@@ -54,6 +54,11 @@ type Manager struct {
 	scanned atomic.Pointer[[]Device] // spares each of a device's claims a scan; nil while disabled
 }
 
+var (
+	_ device.Monitor     = (*Manager)(nil)
+	_ device.RDMAManager = (*Manager)(nil)
+)
+
 // New returns a Manager that is disabled until Configure.
 func New(conf Config) *Manager {
 	return &Manager{kernel: conf.Kernel, Loop: provider.New(v2alpha1.RDMAConfig{}, provider.Config{
