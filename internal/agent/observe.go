@@ -20,9 +20,9 @@ func (a *Agent) metricSources() metrics.Sources {
 			last := a.cluster.LastContact()
 			return time.Since(last), !last.IsZero()
 		},
-		Records:      func() map[string]int { return a.observer.Counts().ByState() },
-		Reconcile:    a.reconciler.Lag,
-		StatusWrites: a.reconciler.Writes,
+		Records:      func() map[string]int { return a.records.Counts().ByState() },
+		Reconcile:    a.podStatus.Lag,
+		StatusWrites: a.podStatus.Writes,
 		Orphans:      a.applier.CleanupCounts,
 		Plugs:        a.applier.HotPlugCounts,
 		Unattached:   a.applier.UnattachedPods,

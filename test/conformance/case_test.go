@@ -185,7 +185,7 @@ func (c testCase) undo(t *testing.T, r *Rig) {
 	}
 }
 
-func (s step) check(t *testing.T, r *Rig, k testCase, o Outcome) {
+func (s step) check(t *testing.T, r *Rig, c testCase, o Outcome) {
 	t.Helper()
 	if o.Error.Code != s.code || o.Status != min(s.code, 1) {
 		t.Fatalf("%s returned code %d, want %d\n%s\n%s", s.verb, o.Error.Code, s.code, o.Stdout, o.Stderr)
@@ -222,7 +222,7 @@ func (s step) check(t *testing.T, r *Rig, k testCase, o Outcome) {
 		}
 	}
 	if r.API != nil {
-		s.checkAPI(t, r, k, o)
+		s.checkAPI(t, r, c, o)
 	}
 	if s.also != nil {
 		s.also(t, r, o)
@@ -231,10 +231,10 @@ func (s step) check(t *testing.T, r *Rig, k testCase, o Outcome) {
 
 // checkAPI checks the step's API expectations. By default an ADD reads each object once and patches
 // the pod once, and only ADD and STATUS make requests.
-func (s step) checkAPI(t *testing.T, r *Rig, k testCase, o Outcome) {
+func (s step) checkAPI(t *testing.T, r *Rig, c testCase, o Outcome) {
 	t.Helper()
 	if s.status != "" {
-		if diff := cmp.Diff(compact(s.status), k.networkStatus(r)); diff != "" {
+		if diff := cmp.Diff(compact(s.status), c.networkStatus(r)); diff != "" {
 			t.Errorf("network-status (-want +got):\n%s", diff)
 		}
 	}
@@ -264,8 +264,8 @@ func (s step) checkAPI(t *testing.T, r *Rig, k testCase, o Outcome) {
 		t.Errorf("%s asked twice: %q", s.verb, o.Requests)
 	}
 
-	patched := slices.Contains(o.Requests, "patch pods/status "+k.podNamespace()+"/"+k.podName())
-	if addsToPod := s.verb == "ADD" && !k.noPod && len(o.Calls) > 0; addsToPod {
+	patched := slices.Contains(o.Requests, "patch pods/status "+c.podNamespace()+"/"+c.podName())
+	if addsToPod := s.verb == "ADD" && !c.noPod && len(o.Calls) > 0; addsToPod {
 		assert.Equal(t, s.code == 0, patched, "want a patch only after a success; ADD with code %d sent %q", s.code, o.Requests)
 	}
 }
@@ -330,7 +330,7 @@ func defaults(t *testing.T, r *Rig) []string {
 }
 
 // describe formats a step's outcome for the generated page.
-func (s step) describe(t *testing.T, r *Rig, k testCase, o Outcome) string {
+func (s step) describe(t *testing.T, r *Rig, c testCase, o Outcome) string {
 	t.Helper()
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
@@ -362,8 +362,8 @@ func (s step) describe(t *testing.T, r *Rig, k testCase, o Outcome) string {
 	if r.API == nil {
 		return b.String()
 	}
-	if s.code == 0 && s.verb == "ADD" && !k.noPod {
-		line("network-status: `%s`", k.networkStatus(r))
+	if s.code == 0 && s.verb == "ADD" && !c.noPod {
+		line("network-status: `%s`", c.networkStatus(r))
 	}
 	for _, e := range o.Events {
 		line("event: `%s`", e)

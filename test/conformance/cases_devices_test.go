@@ -146,21 +146,21 @@ func claims() testCase {
 }
 
 func claimMismatch() testCase {
-	k := claims()
-	k.variant, k.resources = "resourceName that no claim provides", map[string]string{"default/vf": "single-gpu"}
-	k.steps = []step{{
+	c := claims()
+	c.variant, c.resources = "resourceName that no claim provides", map[string]string{"default/vf": "single-gpu"}
+	c.steps = []step{{
 		verb: "ADD", calls: []string{ok1, "pb ADD net1"}, gets: map[string]string{"pb ADD net1 deviceID": ""},
 		warn: "gets no device", event: "QuestionableNetworks",
 	}}
-	k.multus = "the same, without a warning"
-	return k
+	c.multus = "the same, without a warning"
+	return c
 }
 
 func extendedMismatch() testCase {
-	k := claims()
-	k.variant = "extended resource, another name"
-	k.pod = `{"spec":{"nodeName":"node-a"},"status":{"extendedResourceClaimStatus":{"resourceClaimName":"claim-a",` +
+	c := claims()
+	c.variant = "extended resource, another name"
+	c.pod = `{"spec":{"nodeName":"node-a"},"status":{"extendedResourceClaimStatus":{"resourceClaimName":"claim-a",` +
 		`"requestMappings":[{"containerName":"c","resourceName":"ex.com/other","requestName":"vf"}]}}}`
-	k.steps = []step{withEvent(refused("device vf.ex.com/node-a/vf-0", "ex.com/other", "ex.com/vf"))}
-	return k
+	c.steps = []step{withEvent(refused("device vf.ex.com/node-a/vf-0", "ex.com/other", "ex.com/vf"))}
+	return c
 }

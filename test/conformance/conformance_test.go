@@ -37,13 +37,13 @@ func TestConformance(t *testing.T) {
 	whole := true
 	for _, s := range sections() {
 		rows = append(rows, row{section: s.name})
-		for _, k := range s.cases {
-			r := row{testCase: k, outcomes: map[Mode][]string{}}
+		for _, c := range s.cases {
+			r := row{testCase: c, outcomes: map[Mode][]string{}}
 			for _, mode := range []Mode{Manifests, Kubeconfig} {
-				if k.only != "" && k.only != mode {
+				if c.only != "" && c.only != mode {
 					continue
 				}
-				if !t.Run(k.title()+" "+string(mode), func(t *testing.T) { r.outcomes[mode] = k.run(t, mode) }) || len(r.outcomes[mode]) != len(k.steps) {
+				if !t.Run(c.title()+" "+string(mode), func(t *testing.T) { r.outcomes[mode] = c.run(t, mode) }) || len(r.outcomes[mode]) != len(c.steps) {
 					whole = false
 				}
 			}

@@ -52,38 +52,38 @@ func (p *plug) asks() { p.ask(p.after) }
 func plugged(before, after string, extra map[string]map[string]any) func(t *testing.T, tl tools) *fixture {
 	return func(t *testing.T, tl tools) *fixture {
 		t.Helper()
-		s := recording(t, tl, extra)
-		s.startAgent(t, before, after)
-		s.present = func(t *testing.T, s *fixture) {
+		f := recording(t, tl, extra)
+		f.startAgent(t, before, after)
+		f.present = func(t *testing.T, f *fixture) {
 			t.Helper()
-			if diff := cmp.Diff(s.plug.holds(), files(t, s.at("hold"))); diff != "" {
+			if diff := cmp.Diff(f.plug.holds(), files(t, f.at("hold"))); diff != "" {
 				t.Errorf("the delegates hold (-want +got):\n%s", diff)
 			}
 		}
-		return s
+		return f
 	}
 }
 
 // startAgent replaces the fixture's manifests with an agent.
-func (fi *fixture) startAgent(t *testing.T, before, after string) {
+func (f *fixture) startAgent(t *testing.T, before, after string) {
 	t.Helper()
-	socket := fi.at("agent.sock")
-	fi.plug = &plug{agent: plannertest.Listen(t, socket), before: before, after: after}
-	fi.plug.ask(before)
-	fi.conf["agentSocket"] = socket
-	delete(fi.conf, "manifests")
-	fi.announce(t)
+	socket := f.at("agent.sock")
+	f.plug = &plug{agent: plannertest.Listen(t, socket), before: before, after: after}
+	f.plug.ask(before)
+	f.conf["agentSocket"] = socket
+	delete(f.conf, "manifests")
+	f.announce(t)
 }
 
 // announce passes the fixture's networks to the agent.
-func (fi *fixture) announce(t *testing.T) {
+func (f *fixture) announce(t *testing.T) {
 	t.Helper()
 	for i, name := range []string{"neta", "netb"} {
-		b, err := json.Marshal(fi.confs[i+1])
+		b, err := json.Marshal(f.confs[i+1])
 		if err != nil {
 			t.Fatal(err)
 		}
-		fi.plug.agent.Network(name, string(b))
+		f.plug.agent.Network(name, string(b))
 	}
 }
 
@@ -100,11 +100,11 @@ func (p *plug) holds() []string {
 }
 
 // applyRequest builds the input of "weft-cni apply".
-func (fi *fixture) applyRequest(t *testing.T, verb string) apply.Request {
+func (f *fixture) applyRequest(t *testing.T, verb string) apply.Request {
 	t.Helper()
 	const key = container + "-eth0"
-	if fi.plug.begun.IsZero() {
-		store, err := journal.Open(fi.at("state/attachments"), record.Kind)
+	if f.plug.begun.IsZero() {
+		store, err := journal.Open(f.at("state/attachments"), record.Kind)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -113,18 +113,18 @@ func (fi *fixture) applyRequest(t *testing.T, verb string) apply.Request {
 		if err != nil || len(st.Intents) == 0 {
 			t.Fatalf("the record before an order: %v %+v", err, st)
 		}
-		fi.plug.begun = st.Intents[0].Time
+		f.plug.begun = st.Intents[0].Time
 	}
-	conf, err := json.Marshal(fi.conf)
+	conf, err := json.Marshal(f.conf)
 	if err != nil {
 		t.Fatal(err)
 	}
 	task := map[string]apply.Task{applied: apply.Plug, undone: apply.Undo, repaired: apply.Repair}[verb]
-	return apply.Request{Version: apply.Version, Task: task, Conf: conf, Key: key, Begun: fi.plug.begun, Lost: fi.plug.lost}
+	return apply.Request{Version: apply.Version, Task: task, Conf: conf, Key: key, Begun: f.plug.begun, Lost: f.plug.lost}
 }
 
 // checkAnswer checks that an uninterrupted apply finished with only the expected failures.
-func (p *plug) checkAnswer(t *testing.T, s *fixture, a answer) {
+func (p *plug) checkAnswer(t *testing.T, f *fixture, a answer) {
 	t.Helper()
 	if a.verb != applied && a.verb != undone && a.verb != repaired {
 		return
@@ -141,36 +141,36 @@ func (p *plug) checkAnswer(t *testing.T, s *fixture, a answer) {
 		t.Fatalf("unexpected outcome or failures: %s", a)
 	}
 	if a.verb != undone {
-		s.present(t, s)
+		f.present(t, f)
 	}
 }
 
 // applyWhenIdle retries an apply request while the record is busy, as the agent does.
-func (fi *fixture) applyWhenIdle(t *testing.T, verb string) answer {
+func (f *fixture) applyWhenIdle(t *testing.T, verb string) answer {
 	t.Helper()
 	var a answer
 	eventually.True(t, "the record to be unlocked", func() bool {
-		a = fi.call(t, verb, plain)
+		a = f.call(t, verb, plain)
 		return !strings.Contains(a.stdout, `"`+string(apply.Busy)+`"`)
 	})
-	fi.plug.checkAnswer(t, fi, a)
+	f.plug.checkAnswer(t, f, a)
 	return a
 }
 
 // untouched checks that the networks the pod keeps saw exactly one ADD and no DEL.
-func (fi *fixture) untouched(t *testing.T) {
+func (f *fixture) untouched(t *testing.T) {
 	t.Helper()
-	if fi.plug.real {
+	if f.plug.real {
 		return
 	}
 	kept := []string{"eth0"}
-	for element := range strings.SplitSeq(fi.plug.before, ",") {
-		if _, ifName, ok := strings.Cut(element, "@"); ok && slices.Contains(strings.Split(fi.plug.after, ","), element) {
+	for element := range strings.SplitSeq(f.plug.before, ",") {
+		if _, ifName, ok := strings.Cut(element, "@"); ok && slices.Contains(strings.Split(f.plug.after, ","), element) {
 			kept = append(kept, ifName)
 		}
 	}
 	calls := map[string][]string{}
-	for _, e := range fi.events(t) {
+	for _, e := range f.events(t) {
 		if slices.Contains(kept, e.IfName) && !e.End && e.Command != "CHECK" {
 			calls[e.IfName] = append(calls[e.IfName], e.Command)
 		}
@@ -189,9 +189,9 @@ func applyScenarios() []scenario {
 	attach, detach, exchange := plugged(one, two, nil), plugged(two, one, nil), plugged(one, other, nil)
 	broken := func(t *testing.T, tl tools) *fixture {
 		t.Helper()
-		s := plugged(one, two, map[string]map[string]any{"pc": {"fail": map[string]any{"ADD": map[string]any{"code": 11, "msg": "no"}}}})(t, tl)
-		s.plug.fails = "netb@b"
-		return s
+		f := plugged(one, two, map[string]map[string]any{"pc": {"fail": map[string]any{"ADD": map[string]any{"code": 11, "msg": "no"}}}})(t, tl)
+		f.plug.fails = "netb@b"
+		return f
 	}
 	asleep := func(before, after, command string) func(t *testing.T, tl tools) *fixture {
 		return plugged(before, after, map[string]map[string]any{"pc": {

@@ -11,9 +11,9 @@ import "testing"
 func concurrent(setup func(*testing.T, tools) *fixture) func(*testing.T, tools) *fixture {
 	return func(t *testing.T, tl tools) *fixture {
 		t.Helper()
-		s := setup(t, tl)
-		s.conf["concurrentPlugins"] = []string{"pb", "pc", "bridge", "macvlan"}
-		return s
+		f := setup(t, tl)
+		f.conf["concurrentPlugins"] = []string{"pb", "pc", "bridge", "macvlan"}
+		return f
 	}
 }
 

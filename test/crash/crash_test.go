@@ -135,11 +135,11 @@ func scenarios() []scenario {
 // failing makes the last delegate's ADD fail, which causes a rollback.
 func failing(t *testing.T, tl tools) *fixture {
 	t.Helper()
-	s := recording(t, tl, map[string]map[string]any{
+	f := recording(t, tl, map[string]map[string]any{
 		"pc": {"fail": map[string]any{"ADD": map[string]any{"code": 11, "msg": "no"}}},
 	})
-	s.failing = true
-	return s
+	f.failing = true
+	return f
 }
 
 func secondHalf(calls []ptrace.Call) int { return len(calls) / 2 }
@@ -188,8 +188,8 @@ func needPtrace(t *testing.T, tl tools) {
 func runScenarios(t *testing.T, tl tools, all []scenario, least int64) {
 	t.Helper()
 	var killed atomic.Int64
-	for i, w := range all {
-		t.Run(w.name, func(t *testing.T) { w.run(t, tl, i, &killed) })
+	for i, sc := range all {
+		t.Run(sc.name, func(t *testing.T) { sc.run(t, tl, i, &killed) })
 	}
 	t.Logf("%d kill points", killed.Load())
 	if least /= int64(stride()); !selected() && killed.Load() < least {
@@ -200,17 +200,17 @@ func runScenarios(t *testing.T, tl tools, all []scenario, least int64) {
 // run tests the kill points. shift makes scenarios that kill the same command take different ones.
 func (sc scenario) run(t *testing.T, tl tools, shift int, killed *atomic.Int64) {
 	t.Helper()
-	s := sc.prepare(t, tl)
+	f := sc.prepare(t, tl)
 	// Wait longer here: mistaking a slow machine for a hang would lose kill points.
-	whole := s.kill(t, sc.kill, ptrace.Command{Stall: 10 * sc.stall})
-	if sc.stall == 0 && s.plug != nil {
-		s.plug.checkAnswer(t, s, whole) // confirm that the scenario does what its name says
+	whole := f.kill(t, sc.kill, ptrace.Command{Stall: 10 * sc.stall})
+	if sc.stall == 0 && f.plug != nil {
+		f.plug.checkAnswer(t, f, whole) // confirm that the scenario does what its name says
 	}
 	if sc.kill == finished && sc.stall == 0 {
-		s.nothingLeft(t)
+		f.nothingLeft(t)
 	}
 	calls := whole.Calls
-	s.complete(t, "DEL") // also kills a sleeping delegate
+	f.complete(t, "DEL") // also kills a sleeping delegate
 	first, step := 1, sc.every
 	if sc.from != nil {
 		first = sc.from(calls)
@@ -241,86 +241,86 @@ func (sc scenario) run(t *testing.T, tl tools, shift int, killed *atomic.Int64) 
 // prepare creates a fixture and runs the steps in before.
 func (sc scenario) prepare(t *testing.T, tl tools) *fixture {
 	t.Helper()
-	s := sc.setup(t, tl)
+	f := sc.setup(t, tl)
 	for _, step := range sc.before {
 		switch step {
 		case newNetns:
-			s.write(t, "other", "")
-			if err := os.Rename(s.at("other"), s.netns); err != nil {
+			f.write(t, "other", "")
+			if err := os.Rename(f.at("other"), f.netns); err != nil {
 				t.Fatal(err)
 			}
 		case killedADD:
-			s.kill(t, "ADD", ptrace.Command{Stall: stall})
-			s.delegates(t, nil) // later ADDs must not sleep
+			f.kill(t, "ADD", ptrace.Command{Stall: stall})
+			f.delegates(t, nil) // later ADDs must not sleep
 		case unfinishedDEL:
-			if a := s.call(t, "DEL", plain); a.Status.ExitStatus() == 0 {
+			if a := f.call(t, "DEL", plain); a.Status.ExitStatus() == 0 {
 				t.Fatalf("want a failure of %s", a)
 			}
 		case byMultus:
-			s.byMultus(t)
+			f.byMultus(t)
 		case editAnnotation:
-			s.plug.asks()
+			f.plug.asks()
 		case loseLink:
-			if err := s.pod(t).RemoveLink(s.plug.lost.IfName); err != nil {
+			if err := f.pod(t).RemoveLink(f.plug.lost.IfName); err != nil {
 				t.Fatal(err)
 			}
 		case gone:
-			if err := os.Remove(s.netns); err != nil {
+			if err := os.Remove(f.netns); err != nil {
 				t.Fatal(err)
 			}
 		default:
-			s.complete(t, step)
+			f.complete(t, step)
 		}
 	}
-	return s
+	return f
 }
 
 // point kills the command at system call n and verifies the cleanup.
 func (sc scenario) point(t *testing.T, tl tools, n int, fresh bool, killed *atomic.Int64) {
 	t.Helper()
-	s := sc.prepare(t, tl)
-	a := s.kill(t, sc.kill, ptrace.Command{KillAt: n, Stall: sc.stall})
+	f := sc.prepare(t, tl)
+	a := f.kill(t, sc.kill, ptrace.Command{KillAt: n, Stall: sc.stall})
 	// This run may have made fewer calls and exited normally.
 	if a.Status.Signaled() {
 		killed.Add(1)
 	}
-	record := s.record(t)
+	record := f.record(t)
 	defer func() {
 		if t.Failed() {
 			at := "between two calls"
 			if a.Killed {
 				at = a.Calls[len(a.Calls)-1].String()
 			}
-			t.Logf("killed %s at call %d: %s\nrecord then:\n%sdelegates: %+v\n%s", sc.kill, n, at, record, s.events(t), a)
+			t.Logf("killed %s at call %d: %s\nrecord then:\n%sdelegates: %+v\n%s", sc.kill, n, at, record, f.events(t), a)
 		}
 	}()
-	s.leasesHeld(t)
+	f.leasesHeld(t)
 	if sc.kill == applied {
-		s.untouched(t)
+		f.untouched(t)
 	}
 	for _, verb := range sc.after {
 		if verb == revertAnnotation {
-			s.plug.ask(s.plug.before)
+			f.plug.ask(f.plug.before)
 			continue
 		}
 		if (verb == "ADD" || verb == applied) && sc.stall > 0 {
-			s.delegates(t, nil)
+			f.delegates(t, nil)
 		}
-		s.complete(t, verb)
-		s.leasesHeld(t)
+		f.complete(t, verb)
+		f.leasesHeld(t)
 		if verb == applied {
-			s.untouched(t)
+			f.untouched(t)
 		}
 	}
-	s.nothingLeft(t)
+	f.nothingLeft(t)
 	// A new ADD must work. Checking that doubles the cost, so only some kill points do.
-	if !fresh || s.plug != nil {
+	if !fresh || f.plug != nil {
 		return
 	}
 	if sc.stall > 0 {
-		s.delegates(t, nil)
+		f.delegates(t, nil)
 	}
-	s.complete(t, "ADD")
-	s.complete(t, "DEL")
-	s.nothingLeft(t)
+	f.complete(t, "ADD")
+	f.complete(t, "DEL")
+	f.nothingLeft(t)
 }

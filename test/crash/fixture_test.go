@@ -43,8 +43,8 @@ type fixture struct {
 	// failing is set if the last delegate's ADD is expected to fail.
 	failing bool
 	// present verifies the state after ADD, and clean the state after cleanup.
-	present func(t *testing.T, s *fixture)
-	clean   func(t *testing.T, s *fixture)
+	present func(t *testing.T, f *fixture)
+	clean   func(t *testing.T, f *fixture)
 	plug    *plug // nil without an agent
 	// removeNetns removes a real network namespace, whose sandbox GC would keep. It may be nil.
 	removeNetns func()
@@ -58,55 +58,55 @@ func newFixture(t *testing.T, tl tools) *fixture {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &fixture{tools: tl, dir: dir}
-	s.conf = map[string]any{
+	f := &fixture{tools: tl, dir: dir}
+	f.conf = map[string]any{
 		"cniVersion": "1.1.0", "name": "crash", "type": "weft-cni",
-		"manifests": s.at("manifests"), "stateDir": s.at("state"), "cniDir": s.at("multus"),
-		"binDir": s.at("nobin"), "confDir": s.at("conf"), "delegateLimit": 4,
+		"manifests": f.at("manifests"), "stateDir": f.at("state"), "cniDir": f.at("multus"),
+		"binDir": f.at("nobin"), "confDir": f.at("conf"), "delegateLimit": 4,
 	}
 	for _, sub := range []string{"manifests", "hold", "data"} {
-		if err := os.Mkdir(s.at(sub), 0o700); err != nil {
+		if err := os.Mkdir(f.at(sub), 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}
-	s.write(t, "manifests/pod.json", map[string]any{
+	f.write(t, "manifests/pod.json", map[string]any{
 		"apiVersion": "v1", "kind": "Pod",
 		"metadata": map[string]any{
 			"namespace": "default", "name": "pod-a", "uid": "uid-1",
 			"annotations": map[string]any{"k8s.v1.cni.cncf.io/networks": "neta,netb"},
 		},
 	})
-	return s
+	return f
 }
 
 // at is a path in the fixture's directory.
-func (fi *fixture) at(path string) string { return filepath.Join(fi.dir, path) }
+func (f *fixture) at(path string) string { return filepath.Join(f.dir, path) }
 
-func (fi *fixture) write(t *testing.T, path string, v any) {
+func (f *fixture) write(t *testing.T, path string, v any) {
 	t.Helper()
 	b, err := json.Marshal(v)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(fi.at(path), b, 0o600); err != nil {
+	if err := os.WriteFile(f.at(path), b, 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // networks writes the default network and the two NADs. They need a name and a version.
-func (fi *fixture) networks(t *testing.T, def, neta, netb map[string]any) {
+func (f *fixture) networks(t *testing.T, def, neta, netb map[string]any) {
 	t.Helper()
-	fi.conf["delegates"] = []any{def}
-	fi.confs = []map[string]any{def, neta, netb}
-	if fi.plug != nil {
-		fi.announce(t)
+	f.conf["delegates"] = []any{def}
+	f.confs = []map[string]any{def, neta, netb}
+	if f.plug != nil {
+		f.announce(t)
 	}
 	for name, config := range map[string]map[string]any{"neta": neta, "netb": netb} {
 		b, err := json.Marshal(config)
 		if err != nil {
 			t.Fatal(err)
 		}
-		fi.write(t, "manifests/"+name+".json", map[string]any{
+		f.write(t, "manifests/"+name+".json", map[string]any{
 			"apiVersion": "k8s.cni.cncf.io/v1", "kind": "NetworkAttachmentDefinition",
 			"metadata": map[string]any{"namespace": "default", "name": name},
 			"spec":     map[string]any{"config": string(b)},
@@ -126,9 +126,9 @@ func (a answer) String() string {
 }
 
 // kill runs weft-cni under the tracer, until it is killed or has ended.
-func (fi *fixture) kill(t *testing.T, verb string, when ptrace.Command) answer {
+func (f *fixture) kill(t *testing.T, verb string, when ptrace.Command) answer {
 	t.Helper()
-	return fi.call(t, verb, func(ctx context.Context, c *exec.Cmd) (ptrace.Outcome, error) {
+	return f.call(t, verb, func(ctx context.Context, c *exec.Cmd) (ptrace.Outcome, error) {
 		when.Path, when.Args, when.Dir, when.Env = c.Path, c.Args, c.Dir, c.Env
 		when.Files = []*os.File{c.Stdin.(*os.File), c.Stdout.(*os.File), c.Stderr.(*os.File)}
 		return ptrace.Run(ctx, when)
@@ -148,43 +148,43 @@ func plain(_ context.Context, c *exec.Cmd) (ptrace.Outcome, error) {
 }
 
 // call runs weft-cni for the sandbox. GC gets no valid attachments.
-func (fi *fixture) call(t *testing.T, verb string, run func(context.Context, *exec.Cmd) (ptrace.Outcome, error)) answer {
+func (f *fixture) call(t *testing.T, verb string, run func(context.Context, *exec.Cmd) (ptrace.Outcome, error)) answer {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), callLimit)
 	defer cancel()
-	c := exec.CommandContext(ctx, fi.weft)
-	c.Dir = fi.dir
-	c.Env = []string{"PATH=" + os.Getenv("PATH"), "CNI_COMMAND=" + verb, "CNI_PATH=" + fi.path}
+	c := exec.CommandContext(ctx, f.weft)
+	c.Dir = f.dir
+	c.Env = []string{"PATH=" + os.Getenv("PATH"), "CNI_COMMAND=" + verb, "CNI_PATH=" + f.path}
 
 	switch verb {
 	case applied, undone, repaired:
 		c.Args, c.Env = append(c.Args, "apply"), c.Env[:1]
-		fi.write(t, "stdin", fi.applyRequest(t, verb))
+		f.write(t, "stdin", f.applyRequest(t, verb))
 	case finished:
 		const key = container + "-eth0"
-		conf, err := json.Marshal(fi.conf)
+		conf, err := json.Marshal(f.conf)
 		if err != nil {
 			t.Fatal(err)
 		}
 		c.Args, c.Env = append(c.Args, finished, key), []string{}
-		fi.write(t, "stdin", map[string]any{"Key": key, "Conf": conf, "Path": fi.path})
+		f.write(t, "stdin", map[string]any{"Key": key, "Conf": conf, "Path": f.path})
 	case "GC":
-		if fi.removeNetns != nil {
-			fi.removeNetns()
+		if f.removeNetns != nil {
+			f.removeNetns()
 		}
-		conf := maps.Clone(fi.conf)
+		conf := maps.Clone(f.conf)
 		conf["cni.dev/valid-attachments"] = []any{}
-		fi.write(t, "stdin", conf)
+		f.write(t, "stdin", conf)
 	default:
-		c.Env = append(c.Env, "CNI_CONTAINERID="+container, "CNI_IFNAME=eth0", "CNI_NETNS="+fi.netns,
+		c.Env = append(c.Env, "CNI_CONTAINERID="+container, "CNI_IFNAME=eth0", "CNI_NETNS="+f.netns,
 			"CNI_ARGS=IgnoreUnknown=1;K8S_POD_NAMESPACE=default;K8S_POD_NAME=pod-a;K8S_POD_UID=uid-1")
-		conf := maps.Clone(fi.conf)
+		conf := maps.Clone(f.conf)
 		conf["strict"] = verb == "CHECK" // or CHECK would ignore secondary networks
-		fi.write(t, "stdin", conf)
+		f.write(t, "stdin", conf)
 	}
 
 	open := func(name string, flags int) *os.File {
-		f, err := os.OpenFile(fi.at(name), flags, 0o600)
+		f, err := os.OpenFile(f.at(name), flags, 0o600)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -199,7 +199,7 @@ func (fi *fixture) call(t *testing.T, verb string, run func(context.Context, *ex
 	c.Stdin, c.Stdout, c.Stderr = stdin, stdout, stderr
 
 	out, err := run(ctx, c)
-	a := answer{Outcome: out, verb: verb, stdout: fi.read(t, "stdout"), stderr: fi.read(t, "stderr")}
+	a := answer{Outcome: out, verb: verb, stdout: f.read(t, "stdout"), stderr: f.read(t, "stderr")}
 	if err != nil {
 		t.Fatalf("call the plugin: %v\n%s", err, a)
 	}
@@ -209,28 +209,28 @@ func (fi *fixture) call(t *testing.T, verb string, run func(context.Context, *ex
 const container = "crashed"
 
 // complete runs a call without killing it and checks the result.
-func (fi *fixture) complete(t *testing.T, verb string) answer {
+func (f *fixture) complete(t *testing.T, verb string) answer {
 	t.Helper()
 	if verb == applied || verb == undone || verb == repaired {
-		return fi.applyWhenIdle(t, verb)
+		return f.applyWhenIdle(t, verb)
 	}
-	a := fi.call(t, verb, plain)
+	a := f.call(t, verb, plain)
 	want := 0
-	if verb == "ADD" && fi.failing {
+	if verb == "ADD" && f.failing {
 		want = 1
 	}
 	if !a.Status.Exited() || a.Status.ExitStatus() != want {
 		t.Fatalf("want exit status %d of %s", want, a)
 	}
-	if verb == "ADD" && !fi.failing {
-		fi.present(t, fi)
+	if verb == "ADD" && !f.failing {
+		f.present(t, f)
 	}
 	return a
 }
 
-func (fi *fixture) read(t *testing.T, path string) string {
+func (f *fixture) read(t *testing.T, path string) string {
 	t.Helper()
-	b, err := os.ReadFile(fi.at(path))
+	b, err := os.ReadFile(f.at(path))
 	if err != nil && !os.IsNotExist(err) {
 		t.Fatal(err)
 	}
@@ -238,56 +238,56 @@ func (fi *fixture) read(t *testing.T, path string) string {
 }
 
 // record returns the record's text for failure messages.
-func (fi *fixture) record(t *testing.T) string {
+func (f *fixture) record(t *testing.T) string {
 	t.Helper()
-	return fi.read(t, "state/attachments/"+container+"-eth0.jsonl")
+	return f.read(t, "state/attachments/"+container+"-eth0.jsonl")
 }
 
 // recording returns a fixture with recording delegates; extra keys go to their plugins' confs.
 func recording(t *testing.T, tl tools, extra map[string]map[string]any) *fixture {
 	t.Helper()
-	s := newFixture(t, tl)
-	s.netns = s.at("netns")
-	s.write(t, "netns", "")
-	s.delegates(t, extra)
-	s.present = func(t *testing.T, s *fixture) {
+	f := newFixture(t, tl)
+	f.netns = f.at("netns")
+	f.write(t, "netns", "")
+	f.delegates(t, extra)
+	f.present = func(t *testing.T, f *fixture) {
 		t.Helper()
 		want := []string{container + "-eth0-pa", container + "-net1-pb", container + "-net2-pc"}
-		if got := files(t, s.at("hold")); strings.Join(got, " ") != strings.Join(want, " ") {
+		if got := files(t, f.at("hold")); strings.Join(got, " ") != strings.Join(want, " ") {
 			t.Errorf("after ADD the delegates hold %v, want %v", got, want)
 		}
 	}
-	s.clean = func(t *testing.T, s *fixture) {
+	f.clean = func(t *testing.T, f *fixture) {
 		t.Helper()
-		if left := files(t, s.at("hold")); len(left) > 0 {
+		if left := files(t, f.at("hold")); len(left) > 0 {
 			t.Errorf("delegates still hold %v", left)
 		}
-		if left := files(t, s.at("multus")); len(left) > 0 {
+		if left := files(t, f.at("multus")); len(left) > 0 {
 			t.Errorf("remaining Multus files: %v", left)
 		}
-		s.undone(t)
+		f.undone(t)
 	}
-	return s
+	return f
 }
 
 // delegates (re)writes the confs of the recording delegates.
-func (fi *fixture) delegates(t *testing.T, extra map[string]map[string]any) {
+func (f *fixture) delegates(t *testing.T, extra map[string]map[string]any) {
 	t.Helper()
 	conf := func(kind, name string) map[string]any {
 		m := map[string]any{
 			"cniVersion": "1.1.0", "name": name, "type": kind,
-			"log": fi.at("calls.jsonl"), "hold": fi.at("hold"),
+			"log": f.at("calls.jsonl"), "hold": f.at("hold"),
 		}
 		maps.Copy(m, extra[kind])
 		return m
 	}
-	fi.networks(t, conf("pa", "defnet"), conf("pb", "neta"), conf("pc", "netb"))
+	f.networks(t, conf("pa", "defnet"), conf("pb", "neta"), conf("pc", "netb"))
 }
 
 // byMultus creates the cache file and hold files that an ADD by Multus would leave.
-func (fi *fixture) byMultus(t *testing.T) {
+func (f *fixture) byMultus(t *testing.T) {
 	t.Helper()
-	if err := os.Mkdir(fi.at("multus"), 0o700); err != nil {
+	if err := os.Mkdir(f.at("multus"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	type element struct {
@@ -296,14 +296,14 @@ func (fi *fixture) byMultus(t *testing.T) {
 	}
 	var all []element
 	for i, n := range []struct{ kind, ifName, name string }{{"pa", "eth0", "defnet"}, {"pb", "net1", "default/neta"}, {"pc", "net2", "default/netb"}} {
-		conf, err := json.Marshal(fi.confs[i])
+		conf, err := json.Marshal(f.confs[i])
 		if err != nil {
 			t.Fatal(err)
 		}
 		all = append(all, element{n.name, conf})
-		fi.write(t, "hold/"+container+"-"+n.ifName+"-"+n.kind, nil)
+		f.write(t, "hold/"+container+"-"+n.ifName+"-"+n.kind, nil)
 	}
-	fi.write(t, "multus/"+container, all)
+	f.write(t, "multus/"+container, all)
 }
 
 // event is one line of the delegates' log.
@@ -313,10 +313,10 @@ type event struct {
 	End                   bool
 }
 
-func (fi *fixture) events(t *testing.T) []event {
+func (f *fixture) events(t *testing.T) []event {
 	t.Helper()
 	var out []event
-	for line := range bytes.Lines([]byte(fi.read(t, "calls.jsonl"))) {
+	for line := range bytes.Lines([]byte(f.read(t, "calls.jsonl"))) {
 		var e event
 		if err := json.Unmarshal(line, &e); err != nil {
 			t.Fatalf("delegates' log, line %q: %v", line, err)
@@ -327,11 +327,11 @@ func (fi *fixture) events(t *testing.T) []event {
 }
 
 // undone checks that each delegate's last ADD was followed by a completed DEL.
-func (fi *fixture) undone(t *testing.T) {
+func (f *fixture) undone(t *testing.T) {
 	t.Helper()
 	type key struct{ kind, ifName string }
 	open := map[key]bool{}
-	for _, e := range fi.events(t) {
+	for _, e := range f.events(t) {
 		k := key{e.Type, e.IfName}
 		switch {
 		case e.Command == "ADD" && !e.End:

@@ -19,23 +19,23 @@ import (
 )
 
 // nothingLeft checks that no trace of the sandbox remains.
-func (fi *fixture) nothingLeft(t *testing.T) {
+func (f *fixture) nothingLeft(t *testing.T) {
 	t.Helper()
-	fi.clean(t, fi)
+	f.clean(t, f)
 	for _, dir := range []string{"attachments", "sweep", "quarantine"} {
-		if left := files(t, fi.at("state/"+dir)); len(left) > 0 {
+		if left := files(t, f.at("state/"+dir)); len(left) > 0 {
 			t.Errorf("left in %s: %v", dir, left)
 		}
 	}
-	fi.noLease(t)
-	fi.noTemporaryFile(t)
-	fi.noProcess(t)
-	fi.noLock(t)
+	f.noLease(t)
+	f.noTemporaryFile(t)
+	f.noProcess(t)
+	f.noLock(t)
 }
 
-func (fi *fixture) noTemporaryFile(t *testing.T) {
+func (f *fixture) noTemporaryFile(t *testing.T) {
 	t.Helper()
-	err := filepath.WalkDir(fi.at("state"), func(path string, _ fs.DirEntry, err error) error {
+	err := filepath.WalkDir(f.at("state"), func(path string, _ fs.DirEntry, err error) error {
 		if err == nil && strings.Contains(filepath.Base(path), "tmp") {
 			t.Errorf("left: %s", path)
 		}
@@ -47,9 +47,9 @@ func (fi *fixture) noTemporaryFile(t *testing.T) {
 }
 
 // noLock checks that no file in the state directory is locked.
-func (fi *fixture) noLock(t *testing.T) {
+func (f *fixture) noLock(t *testing.T) {
 	t.Helper()
-	err := filepath.WalkDir(fi.at("state"), func(path string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir(f.at("state"), func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
 			return err
 		}
@@ -71,11 +71,11 @@ func (fi *fixture) noLock(t *testing.T) {
 
 // noProcess checks that delegates and their children are gone as soon as DEL or GC returns. An
 // orphaned planner is given time to exit on EOF.
-func (fi *fixture) noProcess(t *testing.T) {
+func (f *fixture) noProcess(t *testing.T) {
 	t.Helper()
 	var left []string
 	eventually.True(t, "the planner to exit", func() bool {
-		left = fi.processes(t)
+		left = f.processes(t)
 		return len(left) == 0 || slices.ContainsFunc(left, func(p string) bool { return !strings.Contains(p, "weft-planner") })
 	})
 	for _, p := range left {
@@ -84,7 +84,7 @@ func (fi *fixture) noProcess(t *testing.T) {
 }
 
 // processes lists the processes whose working directory is the fixture's.
-func (fi *fixture) processes(t *testing.T) []string {
+func (f *fixture) processes(t *testing.T) []string {
 	t.Helper()
 	all, err := filepath.Glob("/proc/[0-9]*")
 	if err != nil {
@@ -93,7 +93,7 @@ func (fi *fixture) processes(t *testing.T) []string {
 	var out []string
 	for _, p := range all {
 		cwd, err := os.Readlink(p + "/cwd")
-		if err != nil || cwd != fi.dir {
+		if err != nil || cwd != f.dir {
 			continue // gone, a zombie, or unrelated
 		}
 		exe, _ := os.Readlink(p + "/exe")

@@ -16,39 +16,39 @@ import (
 )
 
 // useLeases switches the secondary networks of a fixture with an agent to weft-ipam.
-func (fi *fixture) useLeases(t *testing.T, attached func() []string) {
+func (f *fixture) useLeases(t *testing.T, attached func() []string) {
 	t.Helper()
-	fi.attached = attached
-	fi.conf["binDir"] = fi.plug.agent.EnableIPAM(t, fi.at("state"), fi.weft)
-	for i, conf := range fi.confs[1:] {
+	f.attached = attached
+	f.conf["binDir"] = f.plug.agent.EnableIPAM(t, f.at("state"), f.weft)
+	for i, conf := range f.confs[1:] {
 		conf["ipam"] = map[string]any{"type": "weft-ipam", "range": fmt.Sprintf("10.%d.0.0/24", 78+i)}
 	}
-	fi.announce(t)
+	f.announce(t)
 }
 
 // leasesHeld lets the agent release what it can, and checks that each interface still has one lease.
-func (fi *fixture) leasesHeld(t *testing.T) {
+func (f *fixture) leasesHeld(t *testing.T) {
 	t.Helper()
-	if fi.attached == nil {
+	if f.attached == nil {
 		return
 	}
-	leased := fi.plug.agent.Leased(t)
+	leased := f.plug.agent.Leased(t)
 	if len(slices.Compact(slices.Clone(leased))) < len(leased) {
 		t.Errorf("an interface has two leases: %v", leased)
 	}
-	for _, ifName := range fi.attached() {
+	for _, ifName := range f.attached() {
 		if !slices.Contains(leased, ifName) {
 			t.Errorf("interface %s exists, but only %v have leases", ifName, leased)
 		}
 	}
 }
 
-func (fi *fixture) noLease(t *testing.T) {
+func (f *fixture) noLease(t *testing.T) {
 	t.Helper()
-	if fi.attached == nil {
+	if f.attached == nil {
 		return
 	}
-	if left := fi.plug.agent.Leased(t); len(left) > 0 {
+	if left := f.plug.agent.Leased(t); len(left) > 0 {
 		t.Errorf("left: leases of %v", left)
 	}
 }
@@ -57,17 +57,17 @@ func (fi *fixture) noLease(t *testing.T) {
 func leasing(before, after string, extra map[string]map[string]any) func(t *testing.T, tl tools) *fixture {
 	return func(t *testing.T, tl tools) *fixture {
 		t.Helper()
-		s := plugged(before, after, extra)(t, tl)
-		s.failing = extra != nil
-		s.useLeases(t, func() (ifNames []string) {
-			for _, file := range files(t, s.at("hold")) {
+		f := plugged(before, after, extra)(t, tl)
+		f.failing = extra != nil
+		f.useLeases(t, func() (ifNames []string) {
+			for _, file := range files(t, f.at("hold")) {
 				if ifName := strings.Split(file, "-")[1]; ifName != "eth0" {
 					ifNames = append(ifNames, ifName)
 				}
 			}
 			return ifNames
 		})
-		return s
+		return f
 	}
 }
 
@@ -86,15 +86,15 @@ func TestCrashWithLeases(t *testing.T) {
 
 // A token that is not on disk never reaches the agent.
 func TestNoLeaseBeforeSync(t *testing.T) {
-	s := leasing("neta@a", "", nil)(t, newTools(t))
-	a := s.kill(t, "ADD", ptrace.Command{Fail: func(c ptrace.Call) syscall.Errno {
+	f := leasing("neta@a", "", nil)(t, newTools(t))
+	a := f.kill(t, "ADD", ptrace.Command{Fail: func(c ptrace.Call) syscall.Errno {
 		if c.Name == "fsync" && strings.HasSuffix(c.Path, ".jsonl") {
 			return syscall.EIO
 		}
 		return 0
 	}})
-	if n := s.plug.agent.Allocated(); n > 0 || !strings.Contains(a.stdout, "sync record") {
+	if n := f.plug.agent.Allocated(); n > 0 || !strings.Contains(a.stdout, "sync record") {
 		t.Errorf("%d addresses were leased for %s", n, a)
 	}
-	s.nothingLeft(t)
+	f.nothingLeft(t)
 }

@@ -31,18 +31,18 @@ func macvlans(t *testing.T, h *kernel.Netns) func(t *testing.T, tl tools) *fixtu
 	var bridges atomic.Int64
 	return func(t *testing.T, tl tools) *fixture {
 		t.Helper()
-		s := realPlugins(t, tl, h, fmt.Sprintf("weft%d", bridges.Add(1)))
-		for _, conf := range s.confs[1:] {
+		f := realPlugins(t, tl, h, fmt.Sprintf("weft%d", bridges.Add(1)))
+		for _, conf := range f.confs[1:] {
 			conf["type"], conf["master"] = "macvlan", master
 		}
-		s.networks(t, s.confs[0], s.confs[1], s.confs[2])
-		return s
+		f.networks(t, f.confs[0], f.confs[1], f.confs[2])
+		return f
 	}
 }
 
-func (fi *fixture) pod(t *testing.T) *kernel.Netns {
+func (f *fixture) pod(t *testing.T) *kernel.Netns {
 	t.Helper()
-	pod, err := kernel.OpenNetns(fi.netns)
+	pod, err := kernel.OpenNetns(f.netns)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,23 +56,23 @@ func TestCrashOfGroupDeletion(t *testing.T) {
 	plain := macvlans(t, h)
 	withOwnLink := func(t *testing.T, tl tools) *fixture {
 		t.Helper()
-		s := plain(t, tl)
-		present, clean := s.present, s.clean
-		s.present = func(t *testing.T, s *fixture) {
+		f := plain(t, tl)
+		present, clean := f.present, f.clean
+		f.present = func(t *testing.T, f *fixture) {
 			t.Helper()
-			present(t, s)
-			if out, err := exec.Command("nsenter", "--net="+s.netns, "ip", "link", "add", "own", "group", "9479", "type", "bridge").CombinedOutput(); err != nil {
+			present(t, f)
+			if out, err := exec.Command("nsenter", "--net="+f.netns, "ip", "link", "add", "own", "group", "9479", "type", "bridge").CombinedOutput(); err != nil {
 				t.Fatalf("add the pod's own link: %v: %s", err, out)
 			}
 		}
-		s.clean = func(t *testing.T, s *fixture) {
+		f.clean = func(t *testing.T, f *fixture) {
 			t.Helper()
-			if err := s.pod(t).RemoveLink("own"); err != nil {
+			if err := f.pod(t).RemoveLink("own"); err != nil {
 				t.Errorf("want the pod's own link to survive DEL: %v", err)
 			}
-			clean(t, s)
+			clean(t, f)
 		}
-		return s
+		return f
 	}
 	added := []string{"ADD"}
 	runScenarios(t, tl, []scenario{
@@ -88,25 +88,25 @@ func TestCrashOfRepair(t *testing.T) {
 	plain := macvlans(t, h)
 	setup := func(t *testing.T, tl tools) *fixture {
 		t.Helper()
-		s := plain(t, tl)
-		s.startAgent(t, "neta,netb", "neta,netb")
-		s.plug.real = true
-		present, pod, first := s.present, s.pod(t), ""
-		s.present = func(t *testing.T, s *fixture) {
+		f := plain(t, tl)
+		f.startAgent(t, "neta,netb", "neta,netb")
+		f.plug.real = true
+		present, pod, first := f.present, f.pod(t), ""
+		f.present = func(t *testing.T, f *fixture) {
 			t.Helper()
-			present(t, s)
+			present(t, f)
 			links, err := pod.Links()
 			i := slices.IndexFunc(links, func(l kernel.Link) bool { return l.Name == "net2" && len(l.Addrs) > 0 })
 			if i < 0 {
 				t.Fatalf("want net2 with an address, got %+v, %v", links, err)
 			}
 			if now := fmt.Sprint(links[i].MAC, links[i].Addrs[0]); first == "" {
-				first, s.plug.lost = now, apply.Lost{IfName: "net2", Index: links[i].Index}
+				first, f.plug.lost = now, apply.Lost{IfName: "net2", Index: links[i].Index}
 			} else if now != first {
 				t.Errorf("net2 has %s, want %s", now, first)
 			}
 		}
-		return s
+		return f
 	}
 	lost := []string{"ADD", loseLink}
 	runScenarios(t, tl, []scenario{

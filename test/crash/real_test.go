@@ -93,24 +93,24 @@ func TestCrashOfRoutes(t *testing.T) {
 	routed := func(was, is string) func(t *testing.T, tl tools) *fixture {
 		return func(t *testing.T, tl tools) *fixture {
 			t.Helper()
-			s := realPlugins(t, tl, h, fmt.Sprintf("weft%d", bridges.Add(1)))
-			pod, err := kernel.OpenNetns(s.netns)
+			f := realPlugins(t, tl, h, fmt.Sprintf("weft%d", bridges.Add(1)))
+			pod, err := kernel.OpenNetns(f.netns)
 			if err != nil {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { pod.Close() })
-			s.confs[0]["ipam"].(map[string]any)["routes"] = []any{map[string]any{"dst": "0.0.0.0/0"}}
+			f.confs[0]["ipam"].(map[string]any)["routes"] = []any{map[string]any{"dst": "0.0.0.0/0"}}
 			// Use separate bridges: a new port can change a bridge's MAC address and fail CHECK.
-			for _, conf := range s.confs[1:] {
+			for _, conf := range f.confs[1:] {
 				conf["type"], conf["bridge"] = "bridge", fmt.Sprintf("weft%d", bridges.Add(1))
 				removeBridge(t, h, conf["bridge"].(string))
 			}
-			s.startAgent(t, was, is)
-			s.plug.real = true
-			s.present = func(t *testing.T, s *fixture) {
+			f.startAgent(t, was, is)
+			f.plug.real = true
+			f.present = func(t *testing.T, f *fixture) {
 				t.Helper()
 				links, route := []string{"eth0", "lo"}, "10.77.0.1 eth0"
-				switch s.plug.asked {
+				switch f.plug.asked {
 				case two:
 					links, route = append(links, "two"), "10.78.0.1 two"
 				case three:
@@ -123,7 +123,7 @@ func TestCrashOfRoutes(t *testing.T) {
 					t.Errorf("the pod has the default routes %q, asks for %q", got, route)
 				}
 			}
-			return s
+			return f
 		}
 	}
 	change := []string{"ADD", editAnnotation}
@@ -167,10 +167,10 @@ func defaultRoutes(t *testing.T, n *kernel.Netns) string {
 // realPlugins returns a fixture with two bridge networks and a macvlan network, using host-local.
 func realPlugins(t *testing.T, tl tools, h *kernel.Netns, bridge string) *fixture {
 	t.Helper()
-	s := newFixture(t, tl)
+	f := newFixture(t, tl)
 	pod := kerneltest.Netns(t)
-	s.netns = pod.Path()
-	s.removeNetns = sync.OnceFunc(func() {
+	f.netns = pod.Path()
+	f.removeNetns = sync.OnceFunc(func() {
 		old := pod
 		if err := syscall.Unmount(old.Path(), syscall.MNT_DETACH); err != nil {
 			t.Fatal(err)
@@ -182,42 +182,42 @@ func realPlugins(t *testing.T, tl tools, h *kernel.Netns, bridge string) *fixtur
 			}
 		})
 		pod = kerneltest.Netns(t)
-		s.netns = pod.Path()
+		f.netns = pod.Path()
 	})
 	conf := func(name, subnet string, more map[string]any) map[string]any {
 		more["cniVersion"], more["name"] = "1.1.0", name
 		more["ipam"] = map[string]any{
-			"type": "host-local", "dataDir": s.at("data"),
+			"type": "host-local", "dataDir": f.at("data"),
 			"ranges": []any{[]any{map[string]any{"subnet": subnet}}},
 		}
 		return more
 	}
-	s.networks(t,
+	f.networks(t,
 		conf("defnet", "10.77.0.0/24", map[string]any{"type": "bridge", "bridge": bridge}),
 		conf("neta", "10.78.0.0/24", map[string]any{"type": "bridge", "bridge": bridge}),
 		conf("netb", "10.79.0.0/24", map[string]any{"type": "macvlan", "master": uplink}),
 	)
 	removeBridge(t, h, bridge)
-	s.present = func(t *testing.T, s *fixture) {
+	f.present = func(t *testing.T, f *fixture) {
 		t.Helper()
 		if got, want := linkNames(t, pod), []string{"eth0", "lo", "net1", "net2"}; !slices.Equal(got, want) {
 			t.Errorf("after ADD the pod has the links %v, want %v", got, want)
 		}
-		if got, want := addresses(t, s), []string{"defnet", "neta", "netb"}; !slices.Equal(got, want) {
+		if got, want := addresses(t, f), []string{"defnet", "neta", "netb"}; !slices.Equal(got, want) {
 			t.Errorf("after ADD networks %v hold an address, want %v", got, want)
 		}
 	}
-	s.clean = func(t *testing.T, s *fixture) {
+	f.clean = func(t *testing.T, f *fixture) {
 		t.Helper()
 		// The plugins create every link with one end already in the pod.
 		if got := linkNames(t, pod); !slices.Equal(got, []string{"lo"}) {
 			t.Errorf("left in the pod: links %v", got)
 		}
-		if got := addresses(t, s); len(got) > 0 {
+		if got := addresses(t, f); len(got) > 0 {
 			t.Errorf("left: addresses of %v", got)
 		}
 	}
-	return s
+	return f
 }
 
 // removeBridge removes a bridge, if it exists, after the test. The plugin never does.
@@ -247,11 +247,11 @@ func linkNames(t *testing.T, n *kernel.Netns) []string {
 }
 
 // addresses returns the network name of each host-local lease.
-func addresses(t *testing.T, s *fixture) []string {
+func addresses(t *testing.T, f *fixture) []string {
 	t.Helper()
 	var out []string
-	for _, network := range files(t, s.at("data")) {
-		for _, f := range files(t, s.at("data/"+network)) {
+	for _, network := range files(t, f.at("data")) {
+		for _, f := range files(t, f.at("data/"+network)) {
 			if f != "lock" && !strings.HasPrefix(f, "last_reserved_ip") {
 				out = append(out, network)
 			}

@@ -42,8 +42,8 @@ func (s *Server) vmis(r *http.Request, head Head) any {
 	}
 	namespace, name := r.FormValue("namespace"), r.FormValue("name")
 	a := VMIsAnswer{Head: head, VMIs: []snapshot.VM{}}
-	a.LeftOut = fill(s, &a.VMIs, s.VMIs.VMIs(), func(m *snapshot.VM) bool {
-		return (namespace == "" || m.Namespace == namespace) && (name == "" || m.Name == name)
+	a.LeftOut = fill(s, &a.VMIs, s.VMIs.VMIs(), func(vm *snapshot.VM) bool {
+		return (namespace == "" || vm.Namespace == namespace) && (name == "" || vm.Name == name)
 	})
 	return a
 }

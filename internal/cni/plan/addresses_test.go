@@ -27,9 +27,9 @@ func onLAN(mode plan.IPAMMode, config, networks string) fixture {
 }
 
 func TestAddressRequest(t *testing.T) {
-	w := onLAN(plan.IPAMEnabled, persistentNetwork, `[{"name":"lan","ips":["10.0.0.7"]},`+withClaim+`]`)
-	w.conf = `"strict":true,` + delegatesPA
-	p := mustPlan(t, w)
+	f := onLAN(plan.IPAMEnabled, persistentNetwork, `[{"name":"lan","ips":["10.0.0.7"]},`+withClaim+`]`)
+	f.conf = `"strict":true,` + delegatesPA
+	p := mustPlan(t, f)
 	fixed, claimed := p.Attachments[1], p.Attachments[2]
 	r := fixed.IPAM
 	assert.Equal(t, "default/lan", r.Network)
@@ -47,9 +47,9 @@ func TestAddressRequest(t *testing.T) {
 	}
 	sameJSON(t, "plugin", fixed.Conf.Plugins[fixed.IPAMPlugin].Conf, clearedPlugin)
 
-	w = onLAN(plan.IPAMEnabled, leasedPlugin, "["+withClaim+"]")
-	w.args = "IP=10.0.0.8/24;GATEWAY=10.0.0.1"
-	p = mustPlan(t, w)
+	f = onLAN(plan.IPAMEnabled, leasedPlugin, "["+withClaim+"]")
+	f.args = "IP=10.0.0.8/24;GATEWAY=10.0.0.1"
+	p = mustPlan(t, f)
 	if r := p.Attachments[1].IPAM; r.Claim != "" || r.Ranges[0].Requested.String() != "10.0.0.8" || r.Ranges[0].Gateway.String() != "10.0.0.1" {
 		t.Errorf("request from CNI_ARGS: %+v", r)
 	}
@@ -68,8 +68,8 @@ func TestAddressRequestInCNIArgs(t *testing.T) {
 			t.Errorf("%s on %s: got %+v, want a request for %s", c.networks, c.config, got, c.want)
 		}
 	}
-	w := onLAN(plan.IPAMEnabled, leasedPlugin, `[{"name":"lan","cni-args":{"ips":"10.0.0.51"}}]`)
-	_, err := w.make(t)
+	f := onLAN(plan.IPAMEnabled, leasedPlugin, `[{"name":"lan","cni-args":{"ips":"10.0.0.51"}}]`)
+	_, err := f.make(t)
 	wantError(t, err, cnierr.Config, "args.cni.ips must be a list")
 }
 
@@ -80,21 +80,21 @@ func TestPodGetsNoAddressOfItsOwnRouter(t *testing.T) {
 			t.Errorf("the range of %s starts at %s, want 10.0.0.2", a.IfName, got)
 		}
 	}
-	w := onLAN(plan.IPAMEnabled, leasedPlugin, `[{"name":"lan","default-route":["10.0.0.1"],"ips":["10.0.0.1"]}]`)
-	_, err := w.make(t)
+	f := onLAN(plan.IPAMEnabled, leasedPlugin, `[{"name":"lan","default-route":["10.0.0.1"],"ips":["10.0.0.1"]}]`)
+	_, err := f.make(t)
 	wantError(t, err, cnierr.Config, "belongs to a router (the pod's default-route)")
 }
 
 func TestRouterPodObeysTenantRules(t *testing.T) {
 	routed := strings.Replace(leasedPlugin, `"order"`, `"gateway":"10.0.0.2","routes":[{"dst":"10.9.0.0/16","gw":"10.0.0.3"}],"order"`, 1)
 	for _, ip := range []string{"10.0.0.2/24", "10.0.0.3/24"} {
-		w := onLAN(plan.IPAMEnabled, routed, `[{"name":"lan","ips":["`+ip+`"]}]`)
-		mustPlan(t, w)
+		f := onLAN(plan.IPAMEnabled, routed, `[{"name":"lan","ips":["`+ip+`"]}]`)
+		mustPlan(t, f)
 		for want, rules := range map[string]map[string]string{
 			"forbids ips": {tenant.ForbiddenAnnotation: "ips"}, "does not list namespace": {tenant.NamespacesAnnotation: "vpn"},
 		} {
-			w.rules = rules
-			_, err := w.make(t)
+			f.rules = rules
+			_, err := f.make(t)
 			wantError(t, err, cnierr.Config, want)
 		}
 	}
@@ -102,7 +102,7 @@ func TestRouterPodObeysTenantRules(t *testing.T) {
 
 func TestAddressErrors(t *testing.T) {
 	routes := `"routes":[` + strings.Repeat(`{"dst":"10.1.0.0/16"},`, 1000) + `{"dst":"::/0"}],"order"`
-	for want, w := range map[string]fixture{
+	for want, f := range map[string]fixture{
 		"ipam.type: weft-ipam requires weft-agent":       onLAN(plan.IPAMNoAgent, leasedPlugin, "lan"),
 		"set ipam.enabled":                               onLAN(plan.IPAMDisabled, leasedPlugin, "lan"),
 		"default/lan: spec.config plugins[1].ipam.range": onLAN(plan.IPAMEnabled, strings.Replace(persistentNetwork, "/24", "/32", 1), "lan,lan"),
@@ -114,7 +114,7 @@ func TestAddressErrors(t *testing.T) {
 		"bytes together":                                 onLAN(plan.IPAMEnabled, strings.Replace(leasedPlugin, `"order"`, routes, 1), strings.Repeat("lan,", 250)+"lan"),
 	} {
 		t.Run(want, func(t *testing.T) {
-			_, err := w.make(t)
+			_, err := f.make(t)
 			wantError(t, err, cnierr.Config, want)
 		})
 	}
@@ -131,17 +131,17 @@ func TestWhereaboutsIsUntouchedWithoutTakeover(t *testing.T) {
 }
 
 func TestTakeoverReadsTheFlatFile(t *testing.T) {
-	w := onLAN(plan.IPAMTakeOver, whereaboutsPlugin, "lan")
-	w.files = map[plan.Need]plan.File{"whereabouts/": {Found: true, Data: []byte(`{"network_name":"flat"}`)}}
-	a := mustPlan(t, w).Attachments[1]
+	f := onLAN(plan.IPAMTakeOver, whereaboutsPlugin, "lan")
+	f.files = map[plan.Need]plan.File{"whereabouts/": {Found: true, Data: []byte(`{"network_name":"flat"}`)}}
+	a := mustPlan(t, f).Attachments[1]
 	if a.IPAM.Space != "flat" || !a.IPAM.Whereabouts || a.Conf.Plugins[0].IPAM != "weft-ipam" {
 		t.Errorf("attachment %+v with request %+v", a, a.IPAM)
 	}
 	sameJSON(t, "plugin", a.Conf.Plugins[0].Conf, clearedPlugin)
 
 	// An older weft-cni answers like this.
-	w.files["whereabouts/"] = plan.File{Warnings: []cnierr.Warning{{Object: "need", Text: "this version of weft-cni cannot read the requested kind of file"}}}
-	_, err := w.make(t)
+	f.files["whereabouts/"] = plan.File{Warnings: []cnierr.Warning{{Object: "need", Text: "this version of weft-cni cannot read the requested kind of file"}}}
+	_, err := f.make(t)
 	wantError(t, err, cnierr.Config, "this version of weft-cni")
 }
 

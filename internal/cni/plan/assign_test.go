@@ -11,10 +11,10 @@ import (
 
 func TestHotPlugTakesTheDeviceThatIsNotAttached(t *testing.T) {
 	const resource = "example.com/vf"
-	w := fixture{networks: "neta,other/netb", resources: map[string]string{"default/neta": resource, "other/netb": resource}}
-	in := w.input(t)
+	f := fixture{networks: "neta,other/netb", resources: map[string]string{"default/neta": resource, "other/netb": resource}}
+	in := f.input(t)
 	for _, at := range []plan.NADRef{{Namespace: "default", Name: "neta"}, {Namespace: "other", Name: "netb"}} {
-		in.NADs[at] = w.lookUp(at)
+		in.NADs[at] = f.lookUp(at)
 	}
 	in.Devices = map[string][]string{resource: {"0000:03:00.2", "0000:03:00.3"}}
 	in.Attached = []plan.Attached{

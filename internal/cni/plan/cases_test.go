@@ -146,8 +146,8 @@ func TestCases(t *testing.T) {
 }
 
 func TestAllErrorsAtOnce(t *testing.T) {
-	w := fixture{networks: `[{"name":"neta","mac":"x","ips":"1.2.3.4"},{"name":"NETA"},null]`, def: "a,b"}
-	_, err := w.make(t)
+	f := fixture{networks: `[{"name":"neta","mac":"x","ips":"1.2.3.4"},{"name":"NETA"},null]`, def: "a,b"}
+	_, err := f.make(t)
 	var fields []string
 	for _, f := range cnierr.All(err) {
 		fields = append(fields, f.Field)
@@ -157,18 +157,18 @@ func TestAllErrorsAtOnce(t *testing.T) {
 		t.Errorf("fields (-want +got):\n%s", diff)
 	}
 	// The first call already reports them, and still requests the NADs.
-	out, first := plan.Make(w.input(t))
+	out, first := plan.Make(f.input(t))
 	if first == nil || first.Error() != err.Error() || len(out.NeedNADs) == 0 {
 		t.Errorf("at first: %v, lacks %v", first, out.NeedNADs)
 	}
 }
 
 func TestAllInputsAreRequestedAtOnce(t *testing.T) {
-	w := fixture{
+	f := fixture{
 		conf: `"clusterNetwork":"cn","defaultNetworks":["/etc/x.conf","d2"],"auxiliaryCNIChainName":"aux"`,
 		def:  "netk", networks: "neta,other/netb,neta",
 	}
-	out, err := plan.Make(w.input(t))
+	out, err := plan.Make(f.input(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -185,43 +185,43 @@ func TestAllInputsAreRequestedAtOnce(t *testing.T) {
 }
 
 func TestTooManyNetworks(t *testing.T) {
-	w := fixture{networks: strings.Repeat("neta,", plan.MaxNetworks+1)}
-	_, err := w.make(t)
+	f := fixture{networks: strings.Repeat("neta,", plan.MaxNetworks+1)}
+	_, err := f.make(t)
 	wantError(t, err, cnierr.Config, networks, "257", "256")
-	w = fixture{networks: strings.Repeat("neta,", plan.MaxNetworks), conf: `"delegates":[{"cniVersion":"1.0.0","name":"defnet","type":"pa"},{"cniVersion":"1.0.0","name":"more","type":"pa"}]`} // one too many
-	_, err = w.make(t)
+	f = fixture{networks: strings.Repeat("neta,", plan.MaxNetworks), conf: `"delegates":[{"cniVersion":"1.0.0","name":"defnet","type":"pa"},{"cniVersion":"1.0.0","name":"more","type":"pa"}]`} // one too many
+	_, err = f.make(t)
 	wantError(t, err, cnierr.Config, "257", "256")
-	w = fixture{networks: strings.Repeat("neta,", plan.MaxNetworks)} // the primary network does not count
-	if p := mustPlan(t, w); len(p.Attachments) != plan.MaxNetworks+1 {
+	f = fixture{networks: strings.Repeat("neta,", plan.MaxNetworks)} // the primary network does not count
+	if p := mustPlan(t, f); len(p.Attachments) != plan.MaxNetworks+1 {
 		t.Errorf("%d attachments", len(p.Attachments))
 	}
 }
 
 func TestLargeNAD(t *testing.T) {
 	pad := strings.Repeat("x", 1<<20)
-	w := fixture{networks: "neta", nads: map[string]string{"default/neta": `{"type":"pb","pad":"` + pad + `"}`}}
-	if p := mustPlan(t, w); len(p.Attachments[1].Conf.Plugins[0].Conf) < 1<<20 {
+	f := fixture{networks: "neta", nads: map[string]string{"default/neta": `{"type":"pb","pad":"` + pad + `"}`}}
+	if p := mustPlan(t, f); len(p.Attachments[1].Conf.Plugins[0].Conf) < 1<<20 {
 		t.Error("a NAD of 1 MiB lost bytes")
 	}
-	w.nads["default/neta"] = `{"type":"pb","pad":"` + pad + pad + `"}`
-	_, err := w.make(t)
+	f.nads["default/neta"] = `{"type":"pb","pad":"` + pad + pad + `"}`
+	_, err := f.make(t)
 	wantError(t, err, cnierr.Config, "NetworkAttachmentDefinition default/neta", "spec.config", "2097152")
-	w.nads["default/neta"] = `{"type":"pb","pad":"` + pad + `"}`
-	w.networks = strings.Repeat("neta,", 50)
-	_, err = w.make(t)
+	f.nads["default/neta"] = `{"type":"pb","pad":"` + pad + `"}`
+	f.networks = strings.Repeat("neta,", 50)
+	_, err = f.make(t)
 	wantError(t, err, cnierr.Config, "pod default/pod-a: "+networks+": ", "together, at most 4194304 are allowed")
-	w.networks = "neta,neta,neta"
-	if p := mustPlan(t, w); p.ConfBytes() < 3<<20 || p.ConfBytes() > plan.MaxConfs {
+	f.networks = "neta,neta,neta"
+	if p := mustPlan(t, f); p.ConfBytes() < 3<<20 || p.ConfBytes() > plan.MaxConfs {
 		t.Errorf("%d bytes", p.ConfBytes())
 	}
 }
 
 // MaxConfs allows 200 networks of 16 KiB.
 func TestManyNetworks(t *testing.T) {
-	w := fixture{networks: strings.TrimSuffix(strings.Repeat("neta,", 200), ","), nads: map[string]string{
+	f := fixture{networks: strings.TrimSuffix(strings.Repeat("neta,", 200), ","), nads: map[string]string{
 		"default/neta": `{"type":"pb","pad":"` + strings.Repeat("x", 16<<10) + `"}`,
 	}}
-	if p := mustPlan(t, w); len(p.Attachments) != 201 {
+	if p := mustPlan(t, f); len(p.Attachments) != 201 {
 		t.Errorf("%d attachments", len(p.Attachments))
 	}
 }

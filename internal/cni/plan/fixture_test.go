@@ -182,9 +182,9 @@ func show(p *plan.Plan) []string {
 	return lines
 }
 
-func mustPlan(t *testing.T, w fixture) *plan.Plan {
+func mustPlan(t *testing.T, f fixture) *plan.Plan {
 	t.Helper()
-	p, err := w.make(t)
+	p, err := f.make(t)
 	if err != nil {
 		t.Fatalf("plan: %v", err)
 	}

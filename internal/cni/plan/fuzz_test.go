@@ -125,8 +125,8 @@ func TestNamesProperty(t *testing.T) {
 			taken[name] = true
 			want = append(want, name)
 		}
-		w := fixture{networks: strings.Join(items, ","), reserved: reserved}
-		p, err := w.make(t)
+		f := fixture{networks: strings.Join(items, ","), reserved: reserved}
+		p, err := f.make(t)
 		if clash != (err != nil) {
 			r.Fatalf("clash %t, error %v", clash, err)
 		}

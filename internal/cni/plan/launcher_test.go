@@ -11,19 +11,19 @@ import (
 	"github.com/weftnet/weft/internal/facts"
 )
 
-func targetLauncher(w fixture) fixture {
-	w.labels = map[string]string{"kubevirt.io": "virt-launcher", facts.MigrationLabel: "job"}
-	return w
+func targetLauncher(f fixture) fixture {
+	f.labels = map[string]string{"kubevirt.io": "virt-launcher", facts.MigrationLabel: "job"}
+	return f
 }
 
 func TestPrimaryNetworkIsSharedAndSilentOnlyIfTheVMChoseIt(t *testing.T) {
 	for _, chosen := range []bool{false, true} {
-		w := targetLauncher(onLAN(plan.IPAMEnabled, leasedPlugin, "lan"))
-		w.conf = `"delegates":[{"cniVersion":"1.0.0","name":"pods",` + leasedPlugin[1:] + "]"
+		f := targetLauncher(onLAN(plan.IPAMEnabled, leasedPlugin, "lan"))
+		f.conf = `"delegates":[{"cniVersion":"1.0.0","name":"pods",` + leasedPlugin[1:] + "]"
 		if chosen {
-			w.def = "default/lan"
+			f.def = "default/lan"
 		}
-		for i, a := range mustPlan(t, w).Attachments {
+		for i, a := range mustPlan(t, f).Attachments {
 			if want := chosen || i > 0; a.IPAM.VM != want || a.Silent() != want {
 				t.Errorf("chosen=%t, %s: VM is %t and Silent %t, want %t", chosen, a.IfName, a.IPAM.VM, a.Silent(), want)
 			}
@@ -41,7 +41,7 @@ func TestVMWithOneClaimOnTwoInterfacesGetsStickyAddresses(t *testing.T) {
 }
 
 func TestLauncherWithoutDeviceIsToldAboutResourceInjection(t *testing.T) {
-	w := targetLauncher(fixture{networks: "neta", resources: map[string]string{"default/neta": "example.com/vf"}, devices: map[string][]string{"example.com/vf": {}}})
-	_, err := w.make(t)
+	f := targetLauncher(fixture{networks: "neta", resources: map[string]string{"default/neta": "example.com/vf"}, devices: map[string][]string{"example.com/vf": {}}})
+	_, err := f.make(t)
 	wantError(t, err, cnierr.Config, "ExternalNetResourceInjection", "placement.enabled", "network-resources-injector")
 }

@@ -35,17 +35,17 @@ func TestResourceWithoutDevices(t *testing.T) {
 		"NAD names one":         {resource: "ex.com/nic", config: `{"type":"host-device","device":"eth3"}`, warning: "gets no device"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := fixture{
+			f := fixture{
 				conf: fmt.Sprintf(`"strict":%t,%s`, tt.strict, delegatesPA), networks: "neta",
 				nads: map[string]string{"default/neta": tt.config}, resources: map[string]string{"default/neta": tt.resource},
 				devices: map[string][]string{"ex.com/vf": nil},
 			}
 			if tt.err != "" {
-				_, err := w.make(t)
+				_, err := f.make(t)
 				wantError(t, err, cnierr.Config, networks+"[0]", tt.resource, tt.err)
 				return
 			}
-			p := mustPlan(t, w)
+			p := mustPlan(t, f)
 			wantWarning(t, p, tt.warning)
 			if a := p.Attachments[1]; a.DeviceID != "" || a.ResourceName != "" || string(a.Conf.Plugins[0].Conf) != tt.config {
 				t.Errorf("attachment has a device: %+v", a)
@@ -57,12 +57,12 @@ func TestResourceWithoutDevices(t *testing.T) {
 func TestPodCannotChooseUnallocatedDevice(t *testing.T) {
 	for _, plugin := range []string{`"host-device"`, `"host-device","device":"eth3"`, `"sriov"`, `"ovs"`} {
 		for _, resource := range []string{"ex.com/nic", "ovs-cni.network.kubevirt.io/br1"} {
-			w := fixture{
+			f := fixture{
 				networks:  `[{"name":"neta","deviceID":"0000:03:00.0"}]`,
 				nads:      map[string]string{"default/neta": `{"capabilities":{"deviceID":true},"type":` + plugin + `}`},
 				resources: map[string]string{"default/neta": resource},
 			}
-			_, err := w.make(t)
+			_, err := f.make(t)
 			wantError(t, err, cnierr.Config, networks+"[0].deviceID", resource, "is not allowed")
 		}
 	}
@@ -91,10 +91,10 @@ func TestRequestsWithoutCapability(t *testing.T) {
 		{`{"type":"bridge"}`, `"bandwidth":{"egressRate":1}`, "capability bandwidth"},
 	} {
 		t.Run(tt.config, func(t *testing.T) {
-			w := fixture{nads: map[string]string{"default/neta": tt.config}, networks: `[{"name":"neta",` + tt.request + `}]`}
-			wantWarning(t, mustPlan(t, w), tt.warning)
-			w.conf = `"strict":true,` + delegatesPA
-			if _, err := w.make(t); err == nil {
+			f := fixture{nads: map[string]string{"default/neta": tt.config}, networks: `[{"name":"neta",` + tt.request + `}]`}
+			wantWarning(t, mustPlan(t, f), tt.warning)
+			f.conf = `"strict":true,` + delegatesPA
+			if _, err := f.make(t); err == nil {
 				t.Error("strict accepted an undeclared capability")
 			}
 		})

@@ -27,8 +27,8 @@ func TestRangesOfTheNode(t *testing.T) {
 		"no match":      {zoned, map[string]string{}, nil, `default/lan: spec.config ipam.ranges[0]: has no range for this node, which has no label "zone"`},
 		"changed label": {zoned, map[string]string{"zone": "c"}, running, " false"},
 	} {
-		w := onLAN(plan.IPAMEnabled, tt.config, "lan")
-		in := w.input(t)
+		f := onLAN(plan.IPAMEnabled, tt.config, "lan")
+		in := f.input(t)
 		in.NADs[plan.NADRef{Namespace: "default", Name: "lan"}] = plan.NewNAD(tt.config, nil)
 		in.NodeLabels = tt.labels
 		in.Attached = tt.attached

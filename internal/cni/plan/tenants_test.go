@@ -13,13 +13,13 @@ import (
 
 func TestOnlyAllowedNamespacesUseANetwork(t *testing.T) {
 	for list, allowed := range map[string]bool{"default": true, "a, default,b": true, "a,defaults": false, "other": false, "": false} {
-		for _, w := range []fixture{{networks: "neta"}, {networks: "other/netb"}, {def: "other/netb"}} {
-			w.rules = map[string]string{tenant.NamespacesAnnotation: list}
+		for _, f := range []fixture{{networks: "neta"}, {networks: "other/netb"}, {def: "other/netb"}} {
+			f.rules = map[string]string{tenant.NamespacesAnnotation: list}
 			if allowed {
-				mustPlan(t, w)
+				mustPlan(t, f)
 				continue
 			}
-			_, err := w.make(t)
+			_, err := f.make(t)
 			wantError(t, err, cnierr.Config, "pod default/pod-a", tenant.NamespacesAnnotation, `does not list namespace "default"`)
 		}
 	}
@@ -61,16 +61,16 @@ func TestForbiddenRequestsAreRefused(t *testing.T) {
 }
 
 func TestMisspeltRuleClosesTheNetwork(t *testing.T) {
-	w := fixture{networks: "neta", rules: map[string]string{tenant.ForbiddenAnnotation: "ip"}}
-	_, err := w.make(t)
+	f := fixture{networks: "neta", rules: map[string]string{tenant.ForbiddenAnnotation: "ip"}}
+	_, err := f.make(t)
 	wantError(t, err, cnierr.Config, "NetworkAttachmentDefinition default/neta", tenant.ForbiddenAnnotation, `"ip" is not one of`)
 }
 
 func TestNewRuleAffectsOnlyNewAttachments(t *testing.T) {
-	w := fixture{networks: "neta,other/netb", rules: map[string]string{tenant.NamespacesAnnotation: "nobody"}}
-	in := w.input(t)
+	f := fixture{networks: "neta,other/netb", rules: map[string]string{tenant.NamespacesAnnotation: "nobody"}}
+	in := f.input(t)
 	for _, at := range []plan.NADRef{{Namespace: "default", Name: "neta"}, {Namespace: "other", Name: "netb"}} {
-		in.NADs[at] = w.lookUp(at)
+		in.NADs[at] = f.lookUp(at)
 	}
 	in.Attached = []plan.Attached{{Network: "defnet", IfName: "eth0"}, {Network: "default/neta", IfName: "net1", Selected: true}}
 	_, err := plan.Make(in)

@@ -55,44 +55,44 @@ func (f *fixture) edit(path, old, now string) {
 func TestAdoptedPodGetsItsNetworksAndLeavesNothing(t *testing.T) {
 	for _, library := range []string{"libcni 1.3", "libcni 1.1"} {
 		t.Run(library, func(t *testing.T) {
-			r, _ := newPlugged(t, "neta", nil)
-			if cached := r.startWithoutWeft(); library == "libcni 1.1" {
-				r.edit(cached, `"netns":`, `"unknown":`)
+			f, _ := newPlugged(t, "neta", nil)
+			if cached := f.startWithoutWeft(); library == "libcni 1.1" {
+				f.edit(cached, `"netns":`, `"unknown":`)
 			}
-			r.wantOutcome(r.adoptCommand(), apply.Done)
-			r.wantCalls()
-			r.wantOutcome(r.applyCommand(apply.Plug), apply.Done)
-			r.wantCalls("pb ADD net1")
-			r.wantOutcome(r.adoptCommand(), apply.Done) // must keep the record
-			r.ok("DEL")
-			r.wantCalls("pb DEL net1", "pa DEL eth0")
-			r.wantClean()
+			f.wantOutcome(f.adoptCommand(), apply.Done)
+			f.wantCalls()
+			f.wantOutcome(f.applyCommand(apply.Plug), apply.Done)
+			f.wantCalls("pb ADD net1")
+			f.wantOutcome(f.adoptCommand(), apply.Done) // must keep the record
+			f.ok("DEL")
+			f.wantCalls("pb DEL net1", "pa DEL eth0")
+			f.wantClean()
 		})
 	}
 }
 
 func TestPodIsNotAdopted(t *testing.T) {
 	for name, tt := range map[string]struct {
-		change func(r *fixture, cached string)
+		change func(f *fixture, cached string)
 		want   apply.Outcome
 	}{
-		"its namespace is gone":    {func(r *fixture, cached string) { r.edit(cached, r.netns, r.netns+"-gone") }, apply.Unsure},
-		"another pod has its name": {func(r *fixture, cached string) { r.edit(cached, "uid-1", "uid-2") }, apply.Unsure},
-		"the cache is cut short":   {func(r *fixture, cached string) { r.write(cached, `{"kind":"cniCa`) }, apply.Unsure},
-		"the cache has no result":  {func(r *fixture, cached string) { r.edit(cached, `"result":`, `"unknown":`) }, apply.Unsure},
-		"Multus attached it": {func(r *fixture, _ string) {
-			r.write(filepath.Join(r.dir, "multus", "cid1"), r.json([]any{map[string]any{"Bytes": []byte(`{"name":"early","type":"pa"}`)}}))
+		"its namespace is gone":    {func(f *fixture, cached string) { f.edit(cached, f.netns, f.netns+"-gone") }, apply.Unsure},
+		"another pod has its name": {func(f *fixture, cached string) { f.edit(cached, "uid-1", "uid-2") }, apply.Unsure},
+		"the cache is cut short":   {func(f *fixture, cached string) { f.write(cached, `{"kind":"cniCa`) }, apply.Unsure},
+		"the cache has no result":  {func(f *fixture, cached string) { f.edit(cached, `"result":`, `"unknown":`) }, apply.Unsure},
+		"Multus attached it": {func(f *fixture, _ string) {
+			f.write(filepath.Join(f.dir, "multus", "cid1"), f.json([]any{map[string]any{"Bytes": []byte(`{"name":"early","type":"pa"}`)}}))
 		}, apply.Kept},
-		"Multus attached it and keeps its cache elsewhere": {func(r *fixture, cached string) {
-			r.edit(cached, `"config":`, `"config":`+r.json([]byte(`{"name":"early","plugins":[{"type":"multus-shim"}]}`))+`,"unknown":`)
+		"Multus attached it and keeps its cache elsewhere": {func(f *fixture, cached string) {
+			f.edit(cached, `"config":`, `"config":`+f.json([]byte(`{"name":"early","plugins":[{"type":"multus-shim"}]}`))+`,"unknown":`)
 		}, apply.Unsure},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, _ := newPlugged(t, "neta", nil)
-			tt.change(r, r.startWithoutWeft())
-			r.wantOutcome(r.adoptCommand(), tt.want)
-			r.wantCalls()
-			if records := r.files(filepath.Join(r.state, "attachments")); len(records) > 0 {
+			f, _ := newPlugged(t, "neta", nil)
+			tt.change(f, f.startWithoutWeft())
+			f.wantOutcome(f.adoptCommand(), tt.want)
+			f.wantCalls()
+			if records := f.files(filepath.Join(f.state, "attachments")); len(records) > 0 {
 				t.Errorf("records %q, want none", records)
 			}
 		})

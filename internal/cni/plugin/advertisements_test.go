@@ -38,29 +38,29 @@ const (
 
 func newAdvertising(t *testing.T) *advertisingFixture {
 	t.Helper()
-	r := &advertisingFixture{trafficFixture: newTraffic(t, "bridge"), vpn: kerneltest.Netns(t)}
-	r.sh(r.router, `echo 1 >/proc/sys/net/ipv6/conf/all/forwarding; ip addr add fe80::1/64 dev lan
-		ip link add vpn link lan netns `+r.vpn.Path()+` type macvlan mode bridge`)
-	r.sh(r.vpn, `echo 1 >/proc/sys/net/ipv6/conf/all/forwarding; ip link set lo up; ip link set vpn up
+	f := &advertisingFixture{trafficFixture: newTraffic(t, "bridge"), vpn: kerneltest.Netns(t)}
+	f.sh(f.router, `echo 1 >/proc/sys/net/ipv6/conf/all/forwarding; ip addr add fe80::1/64 dev lan
+		ip link add vpn link lan netns `+f.vpn.Path()+` type macvlan mode bridge`)
+	f.sh(f.vpn, `echo 1 >/proc/sys/net/ipv6/conf/all/forwarding; ip link set lo up; ip link set vpn up
 		for a in fe80::9/64 2001:db8::9/64 2001:db8:1::9/64 2001:db8:ff::1; do ip addr add $a dev vpn nodad; done`)
-	r.echo(r.vpn)
-	r.sh(r.host, `echo 0 >/proc/sys/net/ipv6/conf/lan0/accept_ra
+	f.echo(f.vpn)
+	f.sh(f.host, `echo 0 >/proc/sys/net/ipv6/conf/lan0/accept_ra
 		ip link add routed0 up type bridge; ip route add fd01::2 dev routed0 src 2001:db8::10`)
-	r.conf["delegates"] = []any{r.bridge("defnet", "routed0", "10.1.0.0/24", "fd01::/64")}
-	r.agent.Network("bare", `{"cniVersion":"1.0.0","name":"bare","type":"macvlan","master":"lan0"}`)
-	r.agent.Network("apart", `{"cniVersion":"1.0.0","name":"apart","type":"macvlan","master":"pods0"}`)
-	return r
+	f.conf["delegates"] = []any{f.bridge("defnet", "routed0", "10.1.0.0/24", "fd01::/64")}
+	f.agent.Network("bare", `{"cniVersion":"1.0.0","name":"bare","type":"macvlan","master":"lan0"}`)
+	f.agent.Network("apart", `{"cniVersion":"1.0.0","name":"apart","type":"macvlan","master":"pods0"}`)
+	return f
 }
 
 // advertise returns when each of the pod's links has processed an advertisement.
-func (r *advertisingFixture) advertise(pref preference, links ...string) {
-	r.t.Helper()
+func (f *advertisingFixture) advertise(pref preference, links ...string) {
+	f.t.Helper()
 	for _, link := range links {
-		heard := func() string { return r.sh(r.ns, "grep InRouterAdvertisements /proc/net/dev_snmp6/"+link) }
+		heard := func() string { return f.sh(f.ns, "grep InRouterAdvertisements /proc/net/dev_snmp6/"+link) }
 		for range 2 { // the kernel counts a message before it acts on it
 			before := heard()
-			eventually.NoError(r.t, "an advertisement on "+link, func() (err error) {
-				r.in(r.router, func() { err = sendAdvertisement(pref) })
+			eventually.NoError(f.t, "an advertisement on "+link, func() (err error) {
+				f.in(f.router, func() { err = sendAdvertisement(pref) })
 				if err == nil && heard() == before {
 					return fmt.Errorf("still %s", before)
 				}
@@ -68,7 +68,7 @@ func (r *advertisingFixture) advertise(pref preference, links ...string) {
 			})
 		}
 	}
-	eventually.True(r.t, "usable addresses", func() bool { return r.sh(r.ns, "ip -6 addr show tentative") == "" })
+	eventually.True(f.t, "usable addresses", func() bool { return f.sh(f.ns, "ip -6 addr show tentative") == "" })
 }
 
 // sendAdvertisement offers a default route and 2001:db8::/64 for SLAAC, for about an hour (RFC 4861, 4.2 and 4.6.2).
@@ -97,24 +97,24 @@ func sendAdvertisement(pref preference) error {
 	return unix.Sendto(fd, message, 0, onLAN("ff02::1"))
 }
 
-func (r *advertisingFixture) probe() []flow { return []flow{{"a probe", r.host, "", podAddrs()[1]}} }
+func (f *advertisingFixture) probe() []flow { return []flow{{"a probe", f.host, "", podAddrs()[1]}} }
 
 // leavesBy checks where the pod's connection to the outside address arrives, and returns its source.
-func (r *advertisingFixture) leavesBy(want *kernel.Netns) (source string) {
-	r.t.Helper()
-	conns := r.connect([]flow{{"the outside", r.ns, "", outsideAddrs()[1]}})
-	r.wantAlive(conns)
+func (f *advertisingFixture) leavesBy(want *kernel.Netns) (source string) {
+	f.t.Helper()
+	conns := f.connect([]flow{{"the outside", f.ns, "", outsideAddrs()[1]}})
+	f.wantAlive(conns)
 	local := conns[0].LocalAddr().(*net.TCPAddr)
-	if got, _ := r.acceptedIn.Load(local.String()); got != want {
-		r.t.Fatalf("the connection from %s took the wrong gateway:\n%s", local, r.sh(r.ns, "ip -6 route"))
+	if got, _ := f.acceptedIn.Load(local.String()); got != want {
+		f.t.Fatalf("the connection from %s took the wrong gateway:\n%s", local, f.sh(f.ns, "ip -6 route"))
 	}
 	return local.IP.String()
 }
 
-func (r *advertisingFixture) loseAndRepair(link string) {
-	r.t.Helper()
-	r.sh(r.ns, "ip link del "+link)
-	r.repair(r.lost(link), apply.Done, "")
+func (f *advertisingFixture) loseAndRepair(link string) {
+	f.t.Helper()
+	f.sh(f.ns, "ip link del "+link)
+	f.repair(f.lost(link), apply.Done, "")
 }
 
 // selection requests a network, with a default-route if there is a gateway.
@@ -128,47 +128,47 @@ func selection(network, link, gateway string) string {
 func selections(all ...string) string { return "[" + strings.Join(all, ",") + "]" }
 
 func TestProbesSurviveAnAdvertisement(t *testing.T) {
-	r := newAdvertising(t)
-	r.agent.Ask("bare")
-	r.ok("ADD")
+	f := newAdvertising(t)
+	f.agent.Ask("bare")
+	f.ok("ADD")
 	const added = `nft list ruleset; for v in -4 -6; do ip $v rule; ip $v route; done | grep 9479 || true`
-	if diff := cmp.Diff("32765:\tfrom fd01::2 to 2001:db8::10 lookup 9479\n", r.sh(r.ns, added)); diff != "" {
+	if diff := cmp.Diff("32765:\tfrom fd01::2 to 2001:db8::10 lookup 9479\n", f.sh(f.ns, added)); diff != "" {
 		t.Errorf("nftables, rules and main routes (-want +got):\n%s", diff)
 	}
-	open := r.connect(r.probe())
+	open := f.connect(f.probe())
 	for _, pref := range []preference{mediumPreference, highPreference} {
-		r.advertise(pref, "net1")
-		r.wantAlive(open)
-		r.connect(r.probe())
-		r.connect([]flow{{"the LAN, which answers only a SLAAC address", r.ns, "", "2001:db8::1"}})
-		r.loseAndRepair("net1")
+		f.advertise(pref, "net1")
+		f.wantAlive(open)
+		f.connect(f.probe())
+		f.connect([]flow{{"the LAN, which answers only a SLAAC address", f.ns, "", "2001:db8::1"}})
+		f.loseAndRepair("net1")
 	}
-	r.hotPlug(r.agent, "", 0)
-	r.wantAlive(open)
-	if got := r.routing(); strings.Contains(got, "9479") {
+	f.hotPlug(f.agent, "", 0)
+	f.wantAlive(open)
+	if got := f.routing(); strings.Contains(got, "9479") {
 		t.Errorf("want no rule or route of Weft after detaching:\n%s", got)
 	}
-	r.hotPlug(r.agent, "bare", 0)
-	r.advertise(mediumPreference, "net1")
-	r.wantAlive(open)
+	f.hotPlug(f.agent, "bare", 0)
+	f.advertise(mediumPreference, "net1")
+	f.wantAlive(open)
 }
 
 // This also shows that the advertisement really takes the route to the node.
 func TestRuleForTheNodeCanBeTurnedOff(t *testing.T) {
 	for name, turnOff := range map[string]func(*advertisingFixture){
-		"setting":    func(r *advertisingFixture) { r.conf["keepPrimaryRoutes"] = false },
-		"annotation": func(r *advertisingFixture) { r.agent.Report(map[string]string{plan.KeepPrimaryAnnotation: "false"}) },
+		"setting":    func(f *advertisingFixture) { f.conf["keepPrimaryRoutes"] = false },
+		"annotation": func(f *advertisingFixture) { f.agent.Report(map[string]string{plan.KeepPrimaryAnnotation: "false"}) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newAdvertising(t)
-			turnOff(r)
-			r.agent.Ask("bare")
-			r.ok("ADD")
-			r.connect(r.probe())
-			r.advertise(mediumPreference, "net1")
-			if conn, err := r.dial(r.probe()[0]); err == nil {
+			f := newAdvertising(t)
+			turnOff(f)
+			f.agent.Ask("bare")
+			f.ok("ADD")
+			f.connect(f.probe())
+			f.advertise(mediumPreference, "net1")
+			if conn, err := f.dial(f.probe()[0]); err == nil {
 				_ = conn.Close()
-				t.Errorf("the probe works, want it to fail:\n%s", r.routing())
+				t.Errorf("the probe works, want it to fail:\n%s", f.routing())
 			}
 		})
 	}
@@ -176,61 +176,61 @@ func TestRuleForTheNodeCanBeTurnedOff(t *testing.T) {
 
 func TestPodsThatNoAdvertisementCutsOffGetNoRule(t *testing.T) {
 	for name, change := range map[string]func(*advertisingFixture){
-		"another segment":        func(r *advertisingFixture) { r.agent.Ask("apart") },
+		"another segment":        func(f *advertisingFixture) { f.agent.Ask("apart") },
 		"no primary IPv6":        (*advertisingFixture).withoutPrimaryIPv6,
-		"advertisements ignored": func(r *advertisingFixture) { r.sh(r.ns, "echo 0 >/proc/sys/net/ipv6/conf/default/accept_ra") },
-		"probes from the bridge": func(r *advertisingFixture) { r.sh(r.host, "ip route del fd01::2") },
+		"advertisements ignored": func(f *advertisingFixture) { f.sh(f.ns, "echo 0 >/proc/sys/net/ipv6/conf/default/accept_ra") },
+		"probes from the bridge": func(f *advertisingFixture) { f.sh(f.host, "ip route del fd01::2") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newAdvertising(t)
-			r.agent.Ask("bare")
-			change(r)
-			r.ok("ADD")
-			if got := r.routing(); strings.Contains(got, "9479") || strings.Contains(got, "weft") {
+			f := newAdvertising(t)
+			f.agent.Ask("bare")
+			change(f)
+			f.ok("ADD")
+			if got := f.routing(); strings.Contains(got, "9479") || strings.Contains(got, "weft") {
 				t.Errorf("want no rule or route of Weft:\n%s", got)
 			}
 		})
 	}
 }
 
-func (r *advertisingFixture) withoutPrimaryIPv6() {
-	r.conf["delegates"] = []any{r.bridge("defnet", "routed0", "10.1.0.0/24")}
+func (f *advertisingFixture) withoutPrimaryIPv6() {
+	f.conf["delegates"] = []any{f.bridge("defnet", "routed0", "10.1.0.0/24")}
 }
 
 func TestRuleForTheNodeKeepsALostNetworksProtection(t *testing.T) {
-	r := newAdvertising(t)
+	f := newAdvertising(t)
 	vpn := selection("other", "vpn", "2001:db8:1::9")
-	r.agent.Ask(selections(vpn))
-	r.ok("ADD")
-	r.sh(r.ns, "ip link del vpn")
-	r.hotPlug(r.agent, selections(vpn, selection("bare", "lan", "")), 0)
-	r.repair(r.lost("vpn"), apply.Done, "")
-	r.connect(r.primaryFlows())
+	f.agent.Ask(selections(vpn))
+	f.ok("ADD")
+	f.sh(f.ns, "ip link del vpn")
+	f.hotPlug(f.agent, selections(vpn, selection("bare", "lan", "")), 0)
+	f.repair(f.lost("vpn"), apply.Done, "")
+	f.connect(f.primaryFlows())
 }
 
 func TestLinkLocalGatewayAllowsSLAAC(t *testing.T) {
-	r := newAdvertising(t)
-	r.agent.Ask(selections(selection("bare", "lan", "fe80::1")))
-	r.ok("ADD")
-	r.advertise(mediumPreference, "lan")
-	source := r.leavesBy(r.router)
+	f := newAdvertising(t)
+	f.agent.Ask(selections(selection("bare", "lan", "fe80::1")))
+	f.ok("ADD")
+	f.advertise(mediumPreference, "lan")
+	source := f.leavesBy(f.router)
 	if !strings.HasPrefix(source, "2001:db8::") {
 		t.Errorf("the pod sends from %s, want a SLAAC address", source)
 	}
-	r.loseAndRepair("lan")
-	r.advertise(mediumPreference, "lan")
-	if got := r.leavesBy(r.router); got != source {
+	f.loseAndRepair("lan")
+	f.advertise(mediumPreference, "lan")
+	if got := f.leavesBy(f.router); got != source {
 		t.Errorf("after the repair, the pod sends from %s, want %s", got, source)
 	}
-	r.ok("CHECK")
+	f.ok("CHECK")
 }
 
 func TestLinkLocalGatewayKeepsTheAssignedSource(t *testing.T) {
-	r := newAdvertising(t)
-	r.agent.Ask(selections(selection("nodelan", "lan", "fe80::1")))
-	r.ok("ADD")
-	r.advertise(mediumPreference, "lan")
-	if got := r.leavesBy(r.router); got != "2001:db8::50" {
+	f := newAdvertising(t)
+	f.agent.Ask(selections(selection("nodelan", "lan", "fe80::1")))
+	f.ok("ADD")
+	f.advertise(mediumPreference, "lan")
+	if got := f.leavesBy(f.router); got != "2001:db8::50" {
 		t.Errorf("the pod sends from %s, want the address from IPAM, which policies match", got)
 	}
 }
@@ -238,49 +238,49 @@ func TestLinkLocalGatewayKeepsTheAssignedSource(t *testing.T) {
 func TestRequestedGatewayWinsOverAHighPreference(t *testing.T) {
 	for network, gateway := range map[string]string{"other": "2001:db8:1::9", "bare": "fe80::9", "nodelan": "fe80::9"} {
 		t.Run(network, func(t *testing.T) {
-			r := newAdvertising(t)
+			f := newAdvertising(t)
 			vpn, lan := selection(network, "vpn", gateway), selection("bare", "lan", "")
 			stillWins := func(links ...string) {
 				t.Helper()
-				r.advertise(highPreference, links...)
-				r.leavesBy(r.vpn)
+				f.advertise(highPreference, links...)
+				f.leavesBy(f.vpn)
 			}
-			r.agent.Ask(selections(vpn))
-			r.ok("ADD")
+			f.agent.Ask(selections(vpn))
+			f.ok("ADD")
 			stillWins("vpn")
-			r.hotPlug(r.agent, selections(vpn, lan), 0)
+			f.hotPlug(f.agent, selections(vpn, lan), 0)
 			stillWins("vpn", "lan")
 
 			// Another network takes the default route, and gives it back.
-			r.hotPlug(r.agent, selections(selection(network, "vpn", ""), lan, selection("apart", "apart", "fe80::2")), 0)
-			r.hotPlug(r.agent, selections(vpn, lan), 0)
+			f.hotPlug(f.agent, selections(selection(network, "vpn", ""), lan, selection("apart", "apart", "fe80::2")), 0)
+			f.hotPlug(f.agent, selections(vpn, lan), 0)
 			stillWins("vpn", "lan")
-			r.loseAndRepair("vpn")
+			f.loseAndRepair("vpn")
 			stillWins("vpn", "lan")
 
 			// This time the advertisement comes before the request.
-			r.hotPlug(r.agent, selections(lan), 0)
-			r.advertise(highPreference, "lan")
-			r.hotPlug(r.agent, selections(vpn, lan), 0)
+			f.hotPlug(f.agent, selections(lan), 0)
+			f.advertise(highPreference, "lan")
+			f.hotPlug(f.agent, selections(vpn, lan), 0)
 			stillWins("vpn", "lan")
 		})
 	}
 }
 
 func TestUnplugReturnsTheDefaultRouteToThePrimaryNetwork(t *testing.T) {
-	r := newAdvertising(t)
+	f := newAdvertising(t)
 	vpn, lan := selection("other", "vpn", "2001:db8:1::9"), selection("bare", "lan", "")
-	r.agent.Ask(selections(lan))
-	r.ok("ADD")
+	f.agent.Ask(selections(lan))
+	f.ok("ADD")
 	for _, repaired := range []bool{false, true} {
-		r.advertise(mediumPreference, "lan")
-		r.hotPlug(r.agent, selections(lan, vpn), 0)
+		f.advertise(mediumPreference, "lan")
+		f.hotPlug(f.agent, selections(lan, vpn), 0)
 		if repaired {
-			r.loseAndRepair("vpn")
+			f.loseAndRepair("vpn")
 		}
-		r.hotPlug(r.agent, selections(lan), 0)
-		r.advertise(mediumPreference, "lan")
-		r.leavesBy(r.cluster)
+		f.hotPlug(f.agent, selections(lan), 0)
+		f.advertise(mediumPreference, "lan")
+		f.leavesBy(f.cluster)
 	}
 }
 
@@ -296,21 +296,21 @@ func TestSidecarReplacesTheRequestedIPv6Route(t *testing.T) {
 		"advertised before":   {network: "other", gateway: "2001:db8:1::1", early: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newAdvertising(t)
-			r.ok("ADD")
+			f := newAdvertising(t)
+			f.ok("ADD")
 			var asked []string
 			if tt.early {
 				asked = append(asked, selection("bare", "early", ""))
-				r.hotPlug(r.agent, selections(asked...), 0)
-				r.advertise(tt.pref, "early")
+				f.hotPlug(f.agent, selections(asked...), 0)
+				f.advertise(tt.pref, "early")
 			}
 			asked = append(asked, selection(tt.network, "lan", tt.gateway))
-			r.hotPlug(r.agent, selections(asked...), 0)
-			r.advertise(tt.pref, "lan")
-			r.leavesBy(r.router)
-			r.sh(r.ns, "ip route replace default via fe80::9 dev lan")
-			r.advertise(tt.pref, "lan")
-			r.leavesBy(r.vpn)
+			f.hotPlug(f.agent, selections(asked...), 0)
+			f.advertise(tt.pref, "lan")
+			f.leavesBy(f.router)
+			f.sh(f.ns, "ip route replace default via fe80::9 dev lan")
+			f.advertise(tt.pref, "lan")
+			f.leavesBy(f.vpn)
 		})
 	}
 }
@@ -319,21 +319,21 @@ func TestSidecarReplacesTheRequestedIPv6Route(t *testing.T) {
 func TestDefaultRouteAfterTheLinksOwnAdvertisement(t *testing.T) {
 	for _, network := range []string{"bare", "other"} {
 		t.Run(network, func(t *testing.T) {
-			r := newAdvertising(t)
+			f := newAdvertising(t)
 			if network == "bare" {
-				r.withoutPrimaryIPv6()
+				f.withoutPrimaryIPv6()
 			}
-			r.agent.Ask(network)
-			r.ok("ADD")
-			r.advertise(highPreference, "net1")
-			if err := r.ns.SetDefaultRoute("net1", netip.MustParseAddr("fe80::1")); err != nil {
+			f.agent.Ask(network)
+			f.ok("ADD")
+			f.advertise(highPreference, "net1")
+			if err := f.ns.SetDefaultRoute("net1", netip.MustParseAddr("fe80::1")); err != nil {
 				t.Fatal(err)
 			}
-			r.leavesBy(r.router)
-			r.sh(r.ns, "ip route replace default via fe80::9 dev net1")
-			r.leavesBy(r.vpn)
-			r.advertise(highPreference, "net1")
-			r.leavesBy(r.vpn)
+			f.leavesBy(f.router)
+			f.sh(f.ns, "ip route replace default via fe80::9 dev net1")
+			f.leavesBy(f.vpn)
+			f.advertise(highPreference, "net1")
+			f.leavesBy(f.vpn)
 		})
 	}
 }

@@ -38,16 +38,16 @@ func TestAgentComesBack(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newFixture(t)
-			socket := filepath.Join(r.dir, "agent.sock")
-			delete(r.conf, "manifests")
-			r.conf["agentSocket"] = socket
+			f := newFixture(t)
+			socket := filepath.Join(f.dir, "agent.sock")
+			delete(f.conf, "manifests")
+			f.conf["agentSocket"] = socket
 			before(t, socket)
 			answered := make(chan answer, 1)
-			cmd := r.command("ADD")
-			go func() { answered <- r.finish(cmd) }()
+			cmd := f.command("ADD")
+			go func() { answered <- f.finish(cmd) }()
 			// Start the new agent only after the call has begun.
-			eventually.True(t, "the call to hold its record", func() bool { _, err := os.Stat(r.record()); return err == nil })
+			eventually.True(t, "the call to hold its record", func() bool { _, err := os.Stat(f.record()); return err == nil })
 			eventually.True(t, "the earlier socket to be left", func() bool {
 				conn, err := net.Dial("unix", socket)
 				if err == nil {
@@ -60,62 +60,62 @@ func TestAgentComesBack(t *testing.T) {
 			}
 			l := listenAt(t, socket)
 			defer l.Close()
-			go serveAgent(l, unclaimed{claimed{r: r}})
+			go serveAgent(l, unclaimed{claimed{r: f}})
 			if got := <-answered; got.status != 0 {
 				t.Errorf("ADD: %+v", got)
 			}
-			r.wantCalls("pa ADD eth0")
-			r.ok("DEL")
+			f.wantCalls("pa ADD eth0")
+			f.ok("DEL")
 		})
 	}
 }
 
 // Without the agent, a pod with only the primary network starts, and other pods get code 11.
 func TestAgentDown(t *testing.T) {
-	r := newFixture(t)
-	delete(r.conf, "manifests")
-	r.conf["agentSocket"] = filepath.Join(r.dir, "no.sock")
-	r.conf["capabilities"] = map[string]bool{"io.kubernetes.cri.pod-annotations": true}
+	f := newFixture(t)
+	delete(f.conf, "manifests")
+	f.conf["agentSocket"] = filepath.Join(f.dir, "no.sock")
+	f.conf["capabilities"] = map[string]bool{"io.kubernetes.cri.pod-annotations": true}
 	given := func(a map[string]string) {
-		r.conf["runtimeConfig"] = map[string]any{"io.kubernetes.cri.pod-annotations": a}
+		f.conf["runtimeConfig"] = map[string]any{"io.kubernetes.cri.pod-annotations": a}
 	}
 	given(map[string]string{"app": "x"})
-	r.ok("ADD")
-	r.wantCalls("pa ADD eth0")
-	r.ok("DEL")
-	r.wantCalls("pa DEL eth0")
+	f.ok("ADD")
+	f.wantCalls("pa ADD eth0")
+	f.ok("DEL")
+	f.wantCalls("pa DEL eth0")
 	given(map[string]string{networks: " "})
-	r.ok("ADD")
-	r.ok("DEL")
-	r.calls()
+	f.ok("ADD")
+	f.ok("DEL")
+	f.calls()
 
-	r.conf["timeout"] = "400ms" // ADD waits a quarter of it for the agent
+	f.conf["timeout"] = "400ms" // ADD waits a quarter of it for the agent
 	given(map[string]string{networks: "neta"})
-	r.fails(11, "agent", "ADD")
+	f.fails(11, "agent", "ADD")
 	given(map[string]string{"v1.multus-cni.io/default-network": "neta"})
-	r.fails(11, "agent", "ADD")
+	f.fails(11, "agent", "ADD")
 	given(map[string]string{})
-	r.conf["defaultNetworks"], r.conf["clusterNetwork"] = []string{"cn"}, "cn"
-	r.fails(11, "agent", "ADD")
-	delete(r.conf, "clusterNetwork")
-	delete(r.conf, "defaultNetworks")
-	delete(r.conf, "runtimeConfig")
-	r.fails(11, "agent", "ADD")
+	f.conf["defaultNetworks"], f.conf["clusterNetwork"] = []string{"cn"}, "cn"
+	f.fails(11, "agent", "ADD")
+	delete(f.conf, "clusterNetwork")
+	delete(f.conf, "defaultNetworks")
+	delete(f.conf, "runtimeConfig")
+	f.fails(11, "agent", "ADD")
 
 	// Only the agent can move a prepared device.
 	given(map[string]string{})
-	r.write(filepath.Join(r.state, "devices", "claim.jsonl"), "{\n")
-	r.fails(11, "agent", "ADD")
-	r.wantCalls()
-	r.wantClean()
+	f.write(filepath.Join(f.state, "devices", "claim.jsonl"), "{\n")
+	f.fails(11, "agent", "ADD")
+	f.wantCalls()
+	f.wantClean()
 }
 
 // Without a source of pods, a pod with prepared devices is still rejected. Other sandboxes start.
 func TestClaimedWithoutKubernetes(t *testing.T) {
-	r := newFixture(t)
+	f := newFixture(t)
 	kerneltest.PrivateRun(t)
-	delete(r.conf, "manifests")
-	devices := filepath.Join(r.state, "devices")
+	delete(f.conf, "manifests")
+	devices := filepath.Join(f.state, "devices")
 	records, err := journal.Open(devices, "devices")
 	if err != nil {
 		t.Fatal(err)
@@ -127,17 +127,17 @@ func TestClaimedWithoutKubernetes(t *testing.T) {
 	if err := errors.Join(rec.Begin(journal.Intent{PodUID: "uid-1", Body: []byte("{}")}), rec.Close(), records.Close()); err != nil {
 		t.Fatal(err)
 	}
-	r.fails(11, "the pod's DRA devices require weft-agent", "ADD")
-	r.wantCalls()
-	r.wantClean()
+	f.fails(11, "the pod's DRA devices require weft-agent", "ADD")
+	f.wantCalls()
+	f.wantClean()
 	for _, args := range []string{"IgnoreUnknown=1;K8S_POD_NAMESPACE=default;K8S_POD_NAME=other;K8S_POD_UID=uid-2", "IgnoreUnknown=1"} {
-		r.ok("ADD", "CNI_ARGS="+args)
-		r.ok("DEL", "CNI_ARGS="+args)
+		f.ok("ADD", "CNI_ARGS="+args)
+		f.ok("DEL", "CNI_ARGS="+args)
 	}
-	r.calls()
+	f.calls()
 	if err := os.Remove(filepath.Join(devices, "claim.jsonl")); err != nil {
 		t.Fatal(err)
 	}
-	r.ok("ADD")
-	r.ok("DEL")
+	f.ok("ADD")
+	f.ok("DEL")
 }

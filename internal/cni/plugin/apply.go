@@ -36,19 +36,19 @@ func cmdApply(ctx context.Context, p Process) ([]byte, error) {
 	if len(b) > apply.MaxOrder {
 		return nil, cnierr.New(cnierr.Config, "apply request", "", "longer than %d bytes", apply.MaxOrder)
 	}
-	o, err := apply.Parse(b)
+	req, err := apply.Parse(b)
 	if err != nil {
 		return nil, cnierr.New(cnierr.Environment, "stdin", "", "%w", err)
 	}
-	h := newHandler(p, request{command: applyCommand, stdin: o.Conf})
+	h := newHandler(p, request{command: applyCommand, stdin: req.Conf})
 	defer h.close()
-	answer, err := h.applyRequest(ctx, o)
+	res, err := h.applyRequest(ctx, req)
 	if err != nil {
 		h.log.error(err.Error())
 		return nil, err
 	}
-	answer.Version = apply.Version
-	return json.Marshal(answer)
+	res.Version = apply.Version
+	return json.Marshal(res)
 }
 
 func (h *handler) applyRequest(ctx context.Context, req apply.Request) (apply.Response, error) {

@@ -52,10 +52,10 @@ func (f *fixture) applyCommand(task apply.Task) *exec.Cmd {
 	})
 }
 
-func (f *fixture) applyCommandFor(o apply.Request) *exec.Cmd {
+func (f *fixture) applyCommandFor(req apply.Request) *exec.Cmd {
 	cmd := exec.CommandContext(f.t.Context(), f.bin, "apply")
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH")}
-	cmd.Stdin = strings.NewReader(f.json(o))
+	cmd.Stdin = strings.NewReader(f.json(req))
 	return cmd
 }
 
@@ -63,39 +63,39 @@ func (f *fixture) applyCommandFor(o apply.Request) *exec.Cmd {
 func (f *fixture) wantOutcome(cmd *exec.Cmd, want apply.Outcome) apply.Response {
 	f.t.Helper()
 	a := f.finish(cmd)
-	var answer apply.Response
-	if err := json.Unmarshal([]byte(a.stdout), &answer); a.status != 0 || err != nil {
+	var res apply.Response
+	if err := json.Unmarshal([]byte(a.stdout), &res); a.status != 0 || err != nil {
 		f.t.Fatalf("apply: exit %d: %v\n%s\n%s", a.status, err, a.stdout, a.stderr)
 	}
-	if answer.Outcome != want {
-		f.t.Fatalf("apply returned %q (%s), want %q", answer.Outcome, answer.Reason, want)
+	if res.Outcome != want {
+		f.t.Fatalf("apply returned %q (%s), want %q", res.Outcome, res.Reason, want)
 	}
-	return answer
+	return res
 }
 
 // Orphan cleanup undoes the attachments in reverse and removes cached results and device-info files.
 func TestAnOrphanIsUndone(t *testing.T) {
-	r := newFixture(t)
-	info := filepath.Join(r.dir, "devinfo")
-	r.conf["deviceInfoDir"] = info
-	r.nad("default", "neta", r.delegate("pb", "cniVersion", "1.0.0", "capabilities", map[string]any{"CNIDeviceInfoFile": true}))
-	r.pod(networks, "neta")
-	r.ok("ADD")
-	r.calls()
+	f := newFixture(t)
+	info := filepath.Join(f.dir, "devinfo")
+	f.conf["deviceInfoDir"] = info
+	f.nad("default", "neta", f.delegate("pb", "cniVersion", "1.0.0", "capabilities", map[string]any{"CNIDeviceInfoFile": true}))
+	f.pod(networks, "neta")
+	f.ok("ADD")
+	f.calls()
 	left := filepath.Join(info, "cni", "default-neta-cid1_net1")
-	r.write(left, `{"type":"vdpa","version":"1.1.0"}`)
-	cached, other := filepath.Join(r.results(), "m-cid1-eth0"), filepath.Join(r.results(), "m-cid10-eth0")
-	r.write(cached, "{}")
-	r.write(other, "{}")
+	f.write(left, `{"type":"vdpa","version":"1.1.0"}`)
+	cached, other := filepath.Join(f.results(), "m-cid1-eth0"), filepath.Join(f.results(), "m-cid10-eth0")
+	f.write(cached, "{}")
+	f.write(other, "{}")
 
-	r.wantOutcome(r.applyCommand(apply.Undo), apply.Kept)
-	r.wantCalls()
-	if err := os.Remove(r.netns); err != nil {
+	f.wantOutcome(f.applyCommand(apply.Undo), apply.Kept)
+	f.wantCalls()
+	if err := os.Remove(f.netns); err != nil {
 		t.Fatal(err)
 	}
-	r.wantOutcome(r.applyCommand(apply.Undo), apply.Done)
-	r.wantCalls("pb DEL net1", "pa DEL eth0")
-	r.wantClean()
+	f.wantOutcome(f.applyCommand(apply.Undo), apply.Done)
+	f.wantCalls("pb DEL net1", "pa DEL eth0")
+	f.wantClean()
 	for path, present := range map[string]bool{left: false, cached: false, other: true} {
 		if _, err := os.Stat(path); (err == nil) != present {
 			t.Errorf("%s: there should be one: %v, %v", path, present, err)
@@ -105,37 +105,37 @@ func TestAnOrphanIsUndone(t *testing.T) {
 
 // A failed cleanup keeps the record, and the next request continues it.
 func TestAnOrphanThatFailsIsTriedAgain(t *testing.T) {
-	r := newFixture(t)
-	r.nad("default", "neta", r.delegate("pb", "cniVersion", "1.0.0", "fail", map[string]any{"DEL": map[string]any{"code": 77, "msg": "busy"}}))
-	r.pod(networks, "neta")
-	r.ok("ADD")
-	order := r.applyCommand(apply.Undo)
-	again := r.applyCommand(apply.Undo)
-	if err := os.Remove(r.netns); err != nil {
+	f := newFixture(t)
+	f.nad("default", "neta", f.delegate("pb", "cniVersion", "1.0.0", "fail", map[string]any{"DEL": map[string]any{"code": 77, "msg": "busy"}}))
+	f.pod(networks, "neta")
+	f.ok("ADD")
+	order := f.applyCommand(apply.Undo)
+	again := f.applyCommand(apply.Undo)
+	if err := os.Remove(f.netns); err != nil {
 		t.Fatal(err)
 	}
-	r.calls()
-	if a := r.finish(order); a.status != 1 || !strings.Contains(a.stdout, `"code": 77`) {
+	f.calls()
+	if a := f.finish(order); a.status != 1 || !strings.Contains(a.stdout, `"code": 77`) {
 		t.Fatalf("apply: exit %d\n%s", a.status, a.stdout)
 	}
-	r.wantCalls("pb DEL net1", "pa DEL eth0")
-	if a := r.finish(again); a.status != 1 {
+	f.wantCalls("pb DEL net1", "pa DEL eth0")
+	if a := f.finish(again); a.status != 1 {
 		t.Fatalf("apply: exit %d\n%s", a.status, a.stdout)
 	}
-	r.wantCalls("pb DEL net1")
+	f.wantCalls("pb DEL net1")
 }
 
 // A running pod is kept even if the agent requests its cleanup.
 func TestALivingPodIsNoOrphan(t *testing.T) {
 	kerneltest.Need(t)
-	r := newFixture(t)
-	r.netns = kerneltest.RemovableNetns(t)
-	r.pod(networks, "neta")
-	r.ok("ADD")
-	r.calls()
+	f := newFixture(t)
+	f.netns = kerneltest.RemovableNetns(t)
+	f.pod(networks, "neta")
+	f.ok("ADD")
+	f.calls()
 
 	t.Run("its namespace is there", func(t *testing.T) {
-		r.wantOutcome(r.applyCommand(apply.Undo), apply.Kept)
+		f.wantOutcome(f.applyCommand(apply.Undo), apply.Kept)
 	})
 	// In a container without mount propagation, the namespace file is missing or empty.
 	for name, script := range map[string]string{
@@ -144,73 +144,73 @@ func TestALivingPodIsNoOrphan(t *testing.T) {
 		"the namespace is seen here":   `exec "$2" apply`,
 	} {
 		t.Run(name, func(t *testing.T) {
-			cmd := r.applyCommand(apply.Undo)
-			cmd.Path, cmd.Args = "/bin/sh", []string{"sh", "-c", script, "sh", r.netns, r.bin}
+			cmd := f.applyCommand(apply.Undo)
+			cmd.Path, cmd.Args = "/bin/sh", []string{"sh", "-c", script, "sh", f.netns, f.bin}
 			cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
-			r.wantOutcome(cmd, apply.Unsure)
+			f.wantOutcome(cmd, apply.Unsure)
 		})
 	}
 	t.Run("from another network namespace", func(t *testing.T) {
-		cmd := r.applyCommand(apply.Undo)
+		cmd := f.applyCommand(apply.Undo)
 		cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNET}
-		r.wantOutcome(cmd, apply.Unsure)
+		f.wantOutcome(cmd, apply.Unsure)
 	})
 	t.Run("another sandbox has reused the key", func(t *testing.T) {
-		r.wantOutcome(r.applyCommandFor(apply.Request{
-			Version: apply.Version, Task: apply.Undo, Conf: []byte(r.json(r.conf)), Key: "cid1-eth0", Begun: r.begun().Add(-time.Second),
+		f.wantOutcome(f.applyCommandFor(apply.Request{
+			Version: apply.Version, Task: apply.Undo, Conf: []byte(f.json(f.conf)), Key: "cid1-eth0", Begun: f.begun().Add(-time.Second),
 		}), apply.Gone)
 	})
-	r.wantCalls()
-	r.ok("CHECK")
-	r.calls()
+	f.wantCalls()
+	f.ok("CHECK")
+	f.calls()
 
-	if err := kernel.RemoveNetns(r.netns); err != nil {
+	if err := kernel.RemoveNetns(f.netns); err != nil {
 		t.Fatal(err)
 	}
-	r.wantOutcome(r.applyCommand(apply.Undo), apply.Done)
-	r.wantCalls("pb DEL net1", "pa DEL eth0")
-	r.wantClean()
+	f.wantOutcome(f.applyCommand(apply.Undo), apply.Done)
+	f.wantCalls("pb DEL net1", "pa DEL eth0")
+	f.wantClean()
 }
 
 // After a reboot, cleanup runs only in namespaces where the runtime has since run weft-cni.
 func TestAnOrphanOfAnotherBoot(t *testing.T) {
-	r := newFixture(t)
-	r.pod(networks, "neta")
-	r.ok("ADD")
-	rewriteBoot(t, r, "another-boot")
-	r.calls()
-	r.wantOutcome(r.applyCommand(apply.Undo), apply.Unsure)
-	r.wantCalls()
-	r.write(filepath.Join(r.state, "boot"), journal.BootID()+"\n") // else this ADD sweeps it
-	r.ok("ADD", "CNI_CONTAINERID=cid2")
-	r.calls()
-	r.wantOutcome(r.applyCommand(apply.Undo), apply.Done)
-	r.wantCalls("pb DEL net1", "pa DEL eth0")
+	f := newFixture(t)
+	f.pod(networks, "neta")
+	f.ok("ADD")
+	rewriteBoot(t, f, "another-boot")
+	f.calls()
+	f.wantOutcome(f.applyCommand(apply.Undo), apply.Unsure)
+	f.wantCalls()
+	f.write(filepath.Join(f.state, "boot"), journal.BootID()+"\n") // else this ADD sweeps it
+	f.ok("ADD", "CNI_CONTAINERID=cid2")
+	f.calls()
+	f.wantOutcome(f.applyCommand(apply.Undo), apply.Done)
+	f.wantCalls("pb DEL net1", "pa DEL eth0")
 }
 
 // A locked record is Busy, and a deleted one is Gone.
 func TestAnOrphanInUse(t *testing.T) {
-	r := newFixture(t)
-	r.nad("default", "neta", r.delegate("pb", "cniVersion", "1.0.0", "block", r.block("ADD")))
-	r.pod(networks, "neta")
-	add := r.command("ADD")
+	f := newFixture(t)
+	f.nad("default", "neta", f.delegate("pb", "cniVersion", "1.0.0", "block", f.block("ADD")))
+	f.pod(networks, "neta")
+	add := f.command("ADD")
 	if err := add.Start(); err != nil {
 		t.Fatal(err)
 	}
-	eventually.True(t, "the second plugin runs", func() bool { return len(r.started()) == 2 })
-	later := r.applyCommand(apply.Undo)
-	r.wantOutcome(r.applyCommand(apply.Undo), apply.Busy)
-	r.unblock()
+	eventually.True(t, "the second plugin runs", func() bool { return len(f.started()) == 2 })
+	later := f.applyCommand(apply.Undo)
+	f.wantOutcome(f.applyCommand(apply.Undo), apply.Busy)
+	f.unblock()
 	if err := add.Wait(); err != nil {
 		t.Fatal(err)
 	}
-	r.ok("DEL")
-	r.wantOutcome(later, apply.Gone)
-	r.wantCalls("pa ADD eth0", "pb ADD net1", "pb DEL net1", "pa DEL eth0")
+	f.ok("DEL")
+	f.wantOutcome(later, apply.Gone)
+	f.wantCalls("pa ADD eth0", "pb ADD net1", "pb DEL net1", "pa DEL eth0")
 }
 
 func TestInvalidApplyRequests(t *testing.T) {
-	r := newFixture(t)
+	f := newFixture(t)
 	for name, tt := range map[string]struct{ stdin, want string }{
 		"nothing":         {"", "decode apply request"},
 		"no JSON":         {"{", "decode apply request"},
@@ -221,9 +221,9 @@ func TestInvalidApplyRequests(t *testing.T) {
 		"a broken conf":   {`{"version":1,"task":"undo","key":"a-b","begun":"2026-01-02T03:04:05Z","conf":"e30="}`, "conf"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cmd := exec.CommandContext(t.Context(), r.bin, "apply")
+			cmd := exec.CommandContext(t.Context(), f.bin, "apply")
 			cmd.Stdin = strings.NewReader(tt.stdin)
-			if a := r.finish(cmd); a.status != 1 || !strings.Contains(a.stdout, tt.want) {
+			if a := f.finish(cmd); a.status != 1 || !strings.Contains(a.stdout, tt.want) {
 				t.Errorf("exit %d, want 1 and %q\n%s", a.status, tt.want, a.stdout)
 			}
 		})

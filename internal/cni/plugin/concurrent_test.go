@@ -58,58 +58,58 @@ func (f *fixture) recorded(text string) func() bool {
 
 // The networks finish in the opposite order, which would deadlock in sequence.
 func TestConcurrentAddAndDel(t *testing.T) {
-	r := newFixture(t)
-	r.concurrently([]any{"block", r.block("ADD")}, []any{"block", r.block("DEL")})
-	r.nad("default", "last", r.delegate("netf", "cniVersion", "1.0.0"))
-	r.pod(networks, "neta,netb,last")
+	f := newFixture(t)
+	f.concurrently([]any{"block", f.block("ADD")}, []any{"block", f.block("DEL")})
+	f.nad("default", "last", f.delegate("netf", "cniVersion", "1.0.0"))
+	f.pod(networks, "neta,netb,last")
 	wantAlone := func(a answer, first, last string) {
 		t.Helper()
-		e := r.events() // a start and an end per delegate
+		e := f.events() // a start and an end per delegate
 		if a.status != 0 || len(e) != 8 || e[0].Type != first || e[1].Type != first || e[6].Type != last || e[7].Type != last {
 			t.Fatalf("want %s before and %s after the others: %+v\n%+v", first, last, a, e)
 		}
-		r.calls()
+		f.calls()
 	}
-	wantAlone(r.runBlocked("ADD", "net2 to be attached", r.recorded(`"done","item":2`)), "pa", "netf")
-	for i, a := range r.decoded().Attachments[1:3] {
+	wantAlone(f.runBlocked("ADD", "net2 to be attached", f.recorded(`"done","item":2`)), "pa", "netf")
+	for i, a := range f.decoded().Attachments[1:3] {
 		if a.IfName != fmt.Sprint("net", i+1) || !strings.Contains(string(a.Result), fmt.Sprintf("10.%d.0.2/24", i+2)) {
 			t.Errorf("attachment %d is %s with %s", i+1, a.IfName, a.Result)
 		}
 	}
-	wantAlone(r.runBlocked("DEL", "net1 to be detached", r.recorded(`"undone","item":1`)), "netf", "pa")
-	r.wantClean()
+	wantAlone(f.runBlocked("DEL", "net1 to be detached", f.recorded(`"undone","item":1`)), "netf", "pa")
+	f.wantClean()
 }
 
 // The error is that of the first network, even if it fails last. The rollback is sequential.
 func TestConcurrentRollback(t *testing.T) {
-	r := newFixture(t)
-	r.concurrently([]any{"block", r.block("ADD"), "fail", failOn(7, "ADD")}, []any{"fail", failOn(5, "ADD")})
-	a := r.runBlocked("ADD", "net2 to fail", r.recorded(`"error":`))
+	f := newFixture(t)
+	f.concurrently([]any{"block", f.block("ADD"), "fail", failOn(7, "ADD")}, []any{"fail", failOn(5, "ADD")})
+	a := f.runBlocked("ADD", "net2 to fail", f.recorded(`"error":`))
 	if !strings.Contains(a.stdout, `"code": 7`) || strings.Contains(a.stdout, "net2") {
 		t.Errorf("got %+v", a)
 	}
-	r.seen = 6
-	r.wantCalls("pc DEL net2", "pb DEL net1", "pa DEL eth0")
-	r.wantClean()
+	f.seen = 6
+	f.wantCalls("pc DEL net2", "pb DEL net1", "pa DEL eth0")
+	f.wantClean()
 }
 
 // Killing one plugin spares the others, which hold the same lock. Its detached child dies afterwards.
 func TestConcurrentKillSparesOthers(t *testing.T) {
-	r := newFixture(t)
-	r.concurrently([]any{"block", r.block("DEL")}, nil)
-	r.nad("default", "netb", map[string]any{"cniVersion": "1.0.0", "plugins": []any{r.delegate("pc"), map[string]any{"type": "flood"}}})
-	r.conf["concurrentPlugins"] = []string{"pb", "pc", "flood"}
-	r.script("flood", `[ $CNI_COMMAND = ADD ] && exec echo '{"cniVersion":"1.0.0"}'
+	f := newFixture(t)
+	f.concurrently([]any{"block", f.block("DEL")}, nil)
+	f.nad("default", "netb", map[string]any{"cniVersion": "1.0.0", "plugins": []any{f.delegate("pc"), map[string]any{"type": "flood"}}})
+	f.conf["concurrentPlugins"] = []string{"pb", "pc", "flood"}
+	f.script("flood", `[ $CNI_COMMAND = ADD ] && exec echo '{"cniVersion":"1.0.0"}'
 setsid sh -c 'echo $$ >pids; exec sleep 600' >/dev/null 2>&1 &
 until [ -s pids ] && grep -q '"DEL".*"pb"' calls.jsonl; do sleep 0.01; done
 exec cat /dev/zero`)
-	r.ok("ADD")
-	r.calls()
-	a := r.runBlocked("DEL", "the plugin after the killed one", func() bool { return len(r.started()) >= 2 })
+	f.ok("ADD")
+	f.calls()
+	a := f.runBlocked("DEL", "the plugin after the killed one", func() bool { return len(f.started()) >= 2 })
 	if !strings.Contains(a.stdout, "output exceeds") || strings.Contains(a.stdout, "net1") {
 		t.Errorf("got %+v", a)
 	}
-	if alive(r.pids()[0]) {
+	if alive(f.pids()[0]) {
 		t.Error("the detached child is still running")
 	}
 }
@@ -143,45 +143,45 @@ func TestDelKillsAllRecordedGroups(t *testing.T) {
 		"nothing holds the lock":    "exec 3<&-; " + child + " & wait",
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newFixture(t)
-			r.concurrently(nil, nil)
+			f := newFixture(t)
+			f.concurrently(nil, nil)
 			for _, kind := range []string{"pb", "pc"} {
-				r.script(kind, "[ $CNI_COMMAND = DEL ] && exit\n"+text)
+				f.script(kind, "[ $CNI_COMMAND = DEL ] && exit\n"+text)
 			}
-			add := r.command("ADD")
+			add := f.command("ADD")
 			if err := add.Start(); err != nil {
 				t.Fatal(err)
 			}
-			eventually.True(t, "both plugins to have a child", func() bool { return len(r.pids()) == 2 })
+			eventually.True(t, "both plugins to have a child", func() bool { return len(f.pids()) == 2 })
 			_ = add.Process.Kill()
 			_ = add.Wait()
-			r.ok("DEL")
-			if slices.ContainsFunc(r.pids(), alive) {
-				t.Errorf("one of the processes %v is still running", r.pids())
+			f.ok("DEL")
+			if slices.ContainsFunc(f.pids(), alive) {
+				t.Errorf("one of the processes %v is still running", f.pids())
 			}
-			r.wantClean()
+			f.wantClean()
 		})
 	}
 }
 
 // Networks that each install a default route keep their order.
 func TestCompetingRoutesKeepTheirOrder(t *testing.T) {
-	r := newReal(t)
-	r.conf["delegates"] = []any{r.bridge("defnet", "br0", "10.1.0.0/24")}
-	r.nad("default", "neta", r.bridge("second", "br1", "10.2.0.0/24"))
-	r.nad("default", "netb", r.bridge("third", "br2", "10.3.0.0/24"))
-	r.pod(networks, "neta,netb")
+	f := newReal(t)
+	f.conf["delegates"] = []any{f.bridge("defnet", "br0", "10.1.0.0/24")}
+	f.nad("default", "neta", f.bridge("second", "br1", "10.2.0.0/24"))
+	f.nad("default", "netb", f.bridge("third", "br2", "10.3.0.0/24"))
+	f.pod(networks, "neta,netb")
 	const order = "10.3.0.1 net2,10.2.0.1 net1,10.1.0.1 eth0"
-	r.ok("ADD")
-	r.wantDefault(kernel.IPv4, order)
-	r.ok("DEL")
-	r.conf["concurrentPlugins"] = []string{"bridge"}
-	r.ok("ADD")
-	r.wantDefault(kernel.IPv4, order)
-	phases := r.journaled().Phases
+	f.ok("ADD")
+	f.wantDefault(kernel.IPv4, order)
+	f.ok("DEL")
+	f.conf["concurrentPlugins"] = []string{"bridge"}
+	f.ok("ADD")
+	f.wantDefault(kernel.IPv4, order)
+	phases := f.journaled().Phases
 	if !slices.IsSortedFunc(phases[:len(phases)-1], func(a, b journal.Phase) int { return a.Item - b.Item }) {
 		t.Errorf("the attachments overlapped: %+v", phases)
 	}
-	r.ok("DEL")
-	r.wantGone()
+	f.ok("DEL")
+	f.wantGone()
 }

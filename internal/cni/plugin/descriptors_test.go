@@ -45,38 +45,38 @@ func (f *fixture) wantUndone() {
 // Running out of descriptors at any point causes no internal error and no leak.
 func TestFewDescriptors(t *testing.T) {
 	for name, prepare := range map[string]func(*fixture){
-		"confs in the request": func(r *fixture) { r.pod(networks, "neta") },
-		"confs of the host": func(r *fixture) {
-			delete(r.conf, "delegates")
-			r.conf["clusterNetwork"] = "defnet"
-			r.write(filepath.Join(r.conf["confDir"].(string), "10-defnet.conf"), r.json(r.delegate("pa", "cniVersion", "1.0.0", "name", "defnet")))
-			r.nad("default", "filed", "")
-			r.write(filepath.Join(r.conf["confDir"].(string), "20-filed.conf"), r.json(r.delegate("pb", "cniVersion", "1.0.0", "name", "filed")))
-			r.pod(networks, "filed")
+		"confs in the request": func(f *fixture) { f.pod(networks, "neta") },
+		"confs of the host": func(f *fixture) {
+			delete(f.conf, "delegates")
+			f.conf["clusterNetwork"] = "defnet"
+			f.write(filepath.Join(f.conf["confDir"].(string), "10-defnet.conf"), f.json(f.delegate("pa", "cniVersion", "1.0.0", "name", "defnet")))
+			f.nad("default", "filed", "")
+			f.write(filepath.Join(f.conf["confDir"].(string), "20-filed.conf"), f.json(f.delegate("pb", "cniVersion", "1.0.0", "name", "filed")))
+			f.pod(networks, "filed")
 		},
-		"conf at a path": func(r *fixture) {
-			delete(r.conf, "delegates")
-			r.conf["clusterNetwork"] = filepath.Join(r.dir, "net.d", "10-defnet.conf")
-			r.conf["auxiliaryCNIChainName"] = "chain"
-			r.write(filepath.Join(r.dir, "net.d", "10-defnet.conf"), r.json(r.delegate("pa", "cniVersion", "1.0.0", "name", "defnet")))
-			r.write(filepath.Join(r.dir, "net.d", "chain", "10.conf"), r.json(r.delegate("pc", "cniVersion", "1.0.0", "name", "aux")))
-			r.conf["logFile"] = filepath.Join(r.dir, "log")
-			r.pod()
+		"conf at a path": func(f *fixture) {
+			delete(f.conf, "delegates")
+			f.conf["clusterNetwork"] = filepath.Join(f.dir, "net.d", "10-defnet.conf")
+			f.conf["auxiliaryCNIChainName"] = "chain"
+			f.write(filepath.Join(f.dir, "net.d", "10-defnet.conf"), f.json(f.delegate("pa", "cniVersion", "1.0.0", "name", "defnet")))
+			f.write(filepath.Join(f.dir, "net.d", "chain", "10.conf"), f.json(f.delegate("pc", "cniVersion", "1.0.0", "name", "aux")))
+			f.conf["logFile"] = filepath.Join(f.dir, "log")
+			f.pod()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newFixture(t)
-			prepare(r)
+			f := newFixture(t)
+			prepare(f)
 			for n, enough := minDescriptors, false; !enough; n = min(n+stride(3), maxDescriptors) {
-				enough = r.limited(n, "ADD")
-				r.ok("DEL")
-				r.wantUndone()
-				r.ok("ADD")
+				enough = f.limited(n, "ADD")
+				f.ok("DEL")
+				f.wantUndone()
+				f.ok("ADD")
 				for _, verb := range []string{"CHECK", "STATUS", "GC", "DEL"} {
-					enough = r.limited(n, verb) && enough
+					enough = f.limited(n, verb) && enough
 				}
-				r.ok("DEL")
-				r.wantUndone()
+				f.ok("DEL")
+				f.wantUndone()
 				if !enough && n == maxDescriptors {
 					t.Fatalf("commands still fail with %d descriptors", maxDescriptors)
 				}
@@ -87,14 +87,14 @@ func TestFewDescriptors(t *testing.T) {
 
 // The same holds when reading Multus' cache.
 func TestFewDescriptorsAndScratch(t *testing.T) {
-	r := newFixture(t)
-	old := r.delegate("pb", "cniVersion", "1.0.0", "name", "old")
-	scratch := filepath.Join(r.conf["cniDir"].(string), "cid1")
+	f := newFixture(t)
+	old := f.delegate("pb", "cniVersion", "1.0.0", "name", "old")
+	scratch := filepath.Join(f.conf["cniDir"].(string), "cid1")
 	for n := minDescriptors; n <= maxDescriptors; n++ {
-		r.write(scratch, r.json([]any{map[string]any{"Conf": old, "Name": "old", "Bytes": base64.StdEncoding.EncodeToString([]byte(r.json(old)))}}))
-		r.limited(n, "GC")
-		r.limited(n, "DEL")
-		r.ok("DEL")
+		f.write(scratch, f.json([]any{map[string]any{"Conf": old, "Name": "old", "Bytes": base64.StdEncoding.EncodeToString([]byte(f.json(old)))}}))
+		f.limited(n, "GC")
+		f.limited(n, "DEL")
+		f.ok("DEL")
 		if _, err := os.Stat(scratch); err == nil {
 			t.Errorf("%d descriptors: Multus' record is left", n)
 		}

@@ -31,14 +31,14 @@ func runWithShortCleanup() int {
 // newSlowDel returns a fixture with that weft-cni. The DEL of its network neta waits for unblock.
 func newSlowDel(t *testing.T, asked string) *fixture {
 	t.Helper()
-	r := newFixture(t)
-	r.bin = filepath.Join(r.dir, "weft-cni")
-	if err := os.Symlink("/proc/self/exe", r.bin); err != nil {
+	f := newFixture(t)
+	f.bin = filepath.Join(f.dir, "weft-cni")
+	if err := os.Symlink("/proc/self/exe", f.bin); err != nil {
 		t.Fatal(err)
 	}
-	r.nad("default", "neta", r.delegate("pb", "cniVersion", "1.0.0", "block", r.blockDel()))
-	r.pod(networks, asked)
-	return r
+	f.nad("default", "neta", f.delegate("pb", "cniVersion", "1.0.0", "block", f.blockDel()))
+	f.pod(networks, asked)
+	return f
 }
 
 // blockDel is block for DEL. At the end of the test, it lets the cleanup in the background finish.
@@ -112,27 +112,27 @@ func (f *fixture) stopPods(count int) {
 
 func TestOnlyDelIsFinishedInTheBackground(t *testing.T) {
 	t.Parallel()
-	r := newSlowDel(t, "neta,neta,neta")
-	r.ok("ADD")
-	r.fails(104, "[CleanupStuck]: network default/neta", "DEL")
-	r.wantFinished()
+	f := newSlowDel(t, "neta,neta,neta")
+	f.ok("ADD")
+	f.fails(104, "[CleanupStuck]: network default/neta", "DEL")
+	f.wantFinished()
 }
 
 func TestRollbackIsFinishedInTheBackground(t *testing.T) {
 	t.Parallel()
-	r := newSlowDel(t, "neta,other/netb")
-	r.nad("other", "netb", r.delegate("pc", "cniVersion", "1.0.0", "fail", failOn(999, "ADD")))
-	r.fails(999, "broken", "ADD")
-	r.wantFinished()
+	f := newSlowDel(t, "neta,other/netb")
+	f.nad("other", "netb", f.delegate("pc", "cniVersion", "1.0.0", "fail", failOn(999, "ADD")))
+	f.fails(999, "broken", "ADD")
+	f.wantFinished()
 }
 
 func TestDelWithoutASlotIsFinishedOnceThePodIsGone(t *testing.T) {
 	t.Parallel()
-	r := newSlowDel(t, "neta")
-	r.conf["delegateLimit"] = 1
-	r.ok("ADD")
-	r.calls()
-	pool, err := slots.Open(r.state, 1)
+	f := newSlowDel(t, "neta")
+	f.conf["delegateLimit"] = 1
+	f.ok("ADD")
+	f.calls()
+	pool, err := slots.Open(f.state, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -141,68 +141,68 @@ func TestDelWithoutASlotIsFinishedOnceThePodIsGone(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer slots.Release(slot)
-	r.fails(11, "delegateLimit", "DEL")
-	r.awaitFinish()
-	r.wantCalls() // a runtime that keeps the namespace repeats its DEL
-	r.removeNetnsFile()
-	r.fails(11, "delegateLimit", "DEL")
-	r.wantFinished()
+	f.fails(11, "delegateLimit", "DEL")
+	f.awaitFinish()
+	f.wantCalls() // a runtime that keeps the namespace repeats its DEL
+	f.removeNetnsFile()
+	f.fails(11, "delegateLimit", "DEL")
+	f.wantFinished()
 }
 
 func TestLaterDelWaitsUntilTheCleanupStalls(t *testing.T) {
 	t.Parallel()
-	r := newSlowDel(t, "neta")
-	r.ok("ADD")
-	r.fails(104, "default/neta", "DEL")
-	r.awaitDels(1, r.netns)
-	slow := r.waitingDels()[0]
-	eventually.True(t, "DEL to report success", func() bool { return r.run("DEL").status == 0 })
-	if waited := time.Since(r.begun()); waited < 9*time.Second || !alive(slow.PID) {
+	f := newSlowDel(t, "neta")
+	f.ok("ADD")
+	f.fails(104, "default/neta", "DEL")
+	f.awaitDels(1, f.netns)
+	slow := f.waitingDels()[0]
+	eventually.True(t, "DEL to report success", func() bool { return f.run("DEL").status == 0 })
+	if waited := time.Since(f.begun()); waited < 9*time.Second || !alive(slow.PID) {
 		t.Errorf("DEL succeeded after %v, and the plugin runs: %t; want three DELs' time and no interruption", waited, alive(slow.PID))
 	}
-	r.conf["retryDeleteOnError"] = true
-	r.fails(11, "[CleanupStuck]: waiting for the plugins of default/neta", "DEL")
-	r.wantFinished()
+	f.conf["retryDeleteOnError"] = true
+	f.fails(11, "[CleanupStuck]: waiting for the plugins of default/neta", "DEL")
+	f.wantFinished()
 }
 
 // A plugin that has the namespace resets its device, which the next pod may have by then.
 func TestLateDelLosesTheRemovedNamespace(t *testing.T) {
 	t.Parallel()
-	r := newSlowDel(t, "neta")
-	r.ok("ADD")
-	r.fails(104, "default/neta", "DEL")
-	r.awaitDels(1, r.netns)
-	r.removeNetnsFile()
-	r.awaitDels(1, "")
-	if !r.decoded().NetnsGone {
+	f := newSlowDel(t, "neta")
+	f.ok("ADD")
+	f.fails(104, "default/neta", "DEL")
+	f.awaitDels(1, f.netns)
+	f.removeNetnsFile()
+	f.awaitDels(1, "")
+	if !f.decoded().NetnsGone {
 		t.Error("the record does not say that the namespace is gone, so the pod's leases wait for the plugin")
 	}
-	r.wantFinished()
+	f.wantFinished()
 }
 
 func TestCleanupInTheBackgroundTakesNoSlot(t *testing.T) {
 	t.Parallel()
-	r := newSlowDel(t, "neta")
-	r.conf["delegateLimit"] = 1
-	r.stopPods(1)
-	r.awaitDels(1, r.netns)
-	r.pod()
-	r.ok("ADD")
-	r.run("DEL")
-	r.wantFinished()
+	f := newSlowDel(t, "neta")
+	f.conf["delegateLimit"] = 1
+	f.stopPods(1)
+	f.awaitDels(1, f.netns)
+	f.pod()
+	f.ok("ADD")
+	f.run("DEL")
+	f.wantFinished()
 }
 
 func TestFewPluginsRunForPodsThatAreGone(t *testing.T) {
 	t.Parallel()
 	const pods, limit = 5, 8
-	r := newSlowDel(t, "neta")
-	r.conf["delegateLimit"] = limit
-	r.stopPods(pods)
-	r.awaitDels(pods, r.netns)
-	r.removeNetnsFile()
-	r.awaitDels(limit/4, "")
+	f := newSlowDel(t, "neta")
+	f.conf["delegateLimit"] = limit
+	f.stopPods(pods)
+	f.awaitDels(pods, f.netns)
+	f.removeNetnsFile()
+	f.awaitDels(limit/4, "")
 	eventually.True(t, "the others to wait for a slot", func() bool {
-		gate, err := os.Open(filepath.Join(r.state, "lanes", "gate-spare"))
+		gate, err := os.Open(filepath.Join(f.state, "lanes", "gate-spare"))
 		if err != nil {
 			return false
 		}
@@ -210,18 +210,18 @@ func TestFewPluginsRunForPodsThatAreGone(t *testing.T) {
 		defer syscall.Flock(int(gate.Fd()), syscall.LOCK_UN)
 		return syscall.Flock(int(gate.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) != nil
 	})
-	r.awaitDels(limit/4, "")
-	r.wantFinished()
+	f.awaitDels(limit/4, "")
+	f.wantFinished()
 }
 
 func TestSlowPrimaryNetworkDoesNotWaitForHungOnes(t *testing.T) {
 	t.Parallel()
-	r := newSlowDel(t, "neta,neta")
-	r.conf["delegates"] = []any{r.delegate("pa", "cniVersion", "1.0.0", "name", "defnet", "sleep", map[string]any{"DEL": "3s"})}
-	r.ok("ADD")
-	r.fails(104, "defnet", "DEL")
-	r.awaitDels(1, r.netns)
-	if left, want := r.files(r.hold), []string{"cid1-net1-pb", "cid1-net2-pb"}; !slices.Equal(left, want) {
+	f := newSlowDel(t, "neta,neta")
+	f.conf["delegates"] = []any{f.delegate("pa", "cniVersion", "1.0.0", "name", "defnet", "sleep", map[string]any{"DEL": "3s"})}
+	f.ok("ADD")
+	f.fails(104, "defnet", "DEL")
+	f.awaitDels(1, f.netns)
+	if left, want := f.files(f.hold), []string{"cid1-net1-pb", "cid1-net2-pb"}; !slices.Equal(left, want) {
 		t.Errorf("left %v, want %v", left, want)
 	}
 }
@@ -229,49 +229,49 @@ func TestSlowPrimaryNetworkDoesNotWaitForHungOnes(t *testing.T) {
 // A removal counts its own attempts, and would find the record locked. The runtime's next call continues.
 func TestAgentsRequestsLeaveNoProcess(t *testing.T) {
 	t.Parallel()
-	r := newSlowDel(t, "neta")
-	r.ok("ADD")
-	r.removeNetnsFile()
-	del := r.command("DEL")
+	f := newSlowDel(t, "neta")
+	f.ok("ADD")
+	f.removeNetnsFile()
+	del := f.command("DEL")
 	del.Args = append(del.Args, apply.ByAgent)
-	for _, cmd := range []*exec.Cmd{r.applyCommand(apply.Undo), del} {
-		cmd.Dir = r.dir
-		if a := r.finish(cmd); !strings.Contains(a.stdout, "default/neta") || r.finishers() > 0 {
-			t.Fatalf("%q printed %s and left %d processes; want an error and none", cmd.Args, a.stdout, r.finishers())
+	for _, cmd := range []*exec.Cmd{f.applyCommand(apply.Undo), del} {
+		cmd.Dir = f.dir
+		if a := f.finish(cmd); !strings.Contains(a.stdout, "default/neta") || f.finishers() > 0 {
+			t.Fatalf("%q printed %s and left %d processes; want an error and none", cmd.Args, a.stdout, f.finishers())
 		}
 	}
-	r.ok("DEL", "CNI_CONTAINERID=other")
-	r.wantFinished()
+	f.ok("DEL", "CNI_CONTAINERID=other")
+	f.wantFinished()
 }
 
 func TestPluginsInTheBackgroundGetTheRuntimesEnvironment(t *testing.T) {
 	t.Parallel()
 	const path = "PATH=/where/iptables/is"
-	r := newSlowDel(t, "neta")
-	r.ok("ADD")
+	f := newSlowDel(t, "neta")
+	f.ok("ADD")
 
-	r.fails(104, "default/neta", "DEL", path)
-	r.awaitDels(1, r.netns)
+	f.fails(104, "default/neta", "DEL", path)
+	f.awaitDels(1, f.netns)
 
-	environ, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", r.waitingDels()[0].PID))
+	environ, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", f.waitingDels()[0].PID))
 	if !strings.Contains(string(environ), path) {
 		t.Errorf("the plugin's environment is %q, %v, want %s in it", environ, err, path)
 	}
-	r.wantFinished()
+	f.wantFinished()
 }
 
 func TestDelFailsWhileAnAddHoldsTheRecord(t *testing.T) {
 	t.Parallel()
-	r := newSlowDel(t, "neta")
-	r.nad("default", "neta", r.delegate("pb", "cniVersion", "1.0.0", "block", r.block("ADD")))
+	f := newSlowDel(t, "neta")
+	f.nad("default", "neta", f.delegate("pb", "cniVersion", "1.0.0", "block", f.block("ADD")))
 	var add sync.WaitGroup
-	add.Go(func() { r.run("ADD") })
-	eventually.True(t, "the ADD of neta", func() bool { return len(r.started()) == 2 })
+	add.Go(func() { f.run("ADD") })
+	eventually.True(t, "the ADD of neta", func() bool { return len(f.started()) == 2 })
 
-	if got := r.run("DEL"); got.status == 0 {
+	if got := f.run("DEL"); got.status == 0 {
 		t.Error("DEL succeeds during the ADD, want an error")
 	}
 
-	r.unblock()
+	f.unblock()
 	add.Wait()
 }

@@ -53,7 +53,7 @@ func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	weft := binaries.Weft(t, "weft-cni", "weft-planner", "weft-planner-kube")
 	dir := t.TempDir()
-	r := &fixture{
+	f := &fixture{
 		t: t, bin: filepath.Join(weft, "weft-cni"), dir: dir,
 		path:      weft + ":" + binaries.Delegate(t, "pa", "pb", "pc", "netf"),
 		state:     filepath.Join(dir, "state"),
@@ -62,21 +62,21 @@ func newFixture(t *testing.T) *fixture {
 		manifests: filepath.Join(dir, "manifests"),
 		netns:     filepath.Join(dir, "netns"),
 	}
-	for _, d := range []string{r.hold, r.manifests} {
+	for _, d := range []string{f.hold, f.manifests} {
 		if err := os.Mkdir(d, 0o755); err != nil {
 			t.Fatal(err)
 		}
 	}
-	r.write(r.netns, "")
-	r.conf = map[string]any{
+	f.write(f.netns, "")
+	f.conf = map[string]any{
 		"cniVersion": "1.0.0", "name": "m", "type": "weft-cni",
-		"manifests": r.manifests, "stateDir": r.state, "cniDir": filepath.Join(dir, "multus"),
+		"manifests": f.manifests, "stateDir": f.state, "cniDir": filepath.Join(dir, "multus"),
 		"binDir": filepath.Join(dir, "nobin"), "confDir": filepath.Join(dir, "conf"),
-		"delegates": []any{r.delegate("pa", "cniVersion", "1.0.0", "name", "defnet")},
+		"delegates": []any{f.delegate("pa", "cniVersion", "1.0.0", "name", "defnet")},
 	}
-	r.nad("default", "neta", r.delegate("pb", "cniVersion", "1.0.0"))
-	r.nad("other", "netb", r.delegate("pc", "cniVersion", "1.0.0"))
-	return r
+	f.nad("default", "neta", f.delegate("pb", "cniVersion", "1.0.0"))
+	f.nad("other", "netb", f.delegate("pc", "cniVersion", "1.0.0"))
+	return f
 }
 
 // delegate returns a recording delegate's configuration, with extra key-value pairs.

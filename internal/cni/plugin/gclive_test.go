@@ -24,11 +24,11 @@ func wrongLists() map[string]any {
 // newRunning returns a fixture with a real network namespace and a primary network that supports GC.
 func newRunning(t *testing.T) *fixture {
 	t.Helper()
-	r := newFixture(t)
-	r.netns = kerneltest.RemovableNetns(t)
-	r.conf["cniVersion"] = "1.1.0"
-	r.conf["delegates"] = []any{r.delegate("pa", "cniVersion", "1.1.0", "name", "defnet")}
-	return r
+	f := newFixture(t)
+	f.netns = kerneltest.RemovableNetns(t)
+	f.conf["cniVersion"] = "1.1.0"
+	f.conf["delegates"] = []any{f.delegate("pa", "cniVersion", "1.1.0", "name", "defnet")}
+	return f
 }
 
 // wantHarmlessGC runs GC and checks that no call to a delegate releases anything of cid1.
@@ -55,48 +55,48 @@ func (f *fixture) removeNetns() {
 func TestGCKeepsARunningPodThatTheListOmits(t *testing.T) {
 	for name, list := range wrongLists() {
 		t.Run(name, func(t *testing.T) {
-			r := newRunning(t)
-			r.pod(networks, "neta")
-			r.ok("ADD")
-			r.wantHarmlessGC(list)
-			r.removeNetns()
-			r.ok("GC")
-			r.wantClean()
+			f := newRunning(t)
+			f.pod(networks, "neta")
+			f.ok("ADD")
+			f.wantHarmlessGC(list)
+			f.removeNetns()
+			f.ok("GC")
+			f.wantClean()
 		})
 	}
 }
 
 func TestGCKeepsARunningPodWithACorruptRecord(t *testing.T) {
-	r := newRunning(t)
-	r.pod(networks, "neta")
-	r.ok("ADD")
-	text, err := os.ReadFile(r.record())
+	f := newRunning(t)
+	f.pod(networks, "neta")
+	f.ok("ADD")
+	text, err := os.ReadFile(f.record())
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.write(r.record(), string(text)+"}{\n}{\n")
-	r.wantHarmlessGC([]any{map[string]any{"containerID": "cid1", "ifname": "eth0"}})
+	f.write(f.record(), string(text)+"}{\n}{\n")
+	f.wantHarmlessGC([]any{map[string]any{"containerID": "cid1", "ifname": "eth0"}})
 }
 
 func TestGCKeepsARunningPodOfMultus(t *testing.T) {
 	for name, list := range wrongLists() {
 		for _, key := range []string{"netns", "result"} { // where new and old libcni name the namespace
 			t.Run(name+" "+key, func(t *testing.T) {
-				r := newRunning(t)
-				conf := []byte(r.json(r.conf["delegates"].([]any)[0]))
+				f := newRunning(t)
+				conf := []byte(f.json(f.conf["delegates"].([]any)[0]))
 				cached := map[string]any{"kind": "cniCacheV1", "containerId": "cid1", "ifName": "eth0", "config": conf}
 				cached[key] = map[string]any{
-					"netns":  r.netns,
-					"result": map[string]any{"cniVersion": "1.1.0", "interfaces": []any{map[string]any{"name": "eth0", "sandbox": r.netns}}},
+					"netns":  f.netns,
+					"result": map[string]any{"cniVersion": "1.1.0", "interfaces": []any{map[string]any{"name": "eth0", "sandbox": f.netns}}},
 				}[key]
-				dir := r.conf["cniDir"].(string)
-				r.write(filepath.Join(dir, "cid1"), r.json([]any{map[string]any{"Name": "defnet", "Bytes": conf}}))
-				r.write(filepath.Join(dir, "results", "defnet-cid1-eth0"), r.json(cached))
-				r.wantHarmlessGC(list)
-				r.removeNetns()
-				r.conf["cni.dev/valid-attachments"] = []any{}
-				r.ok("GC")
-				r.wantCalls("pa DEL eth0", "pa GC ")
+				dir := f.conf["cniDir"].(string)
+				f.write(filepath.Join(dir, "cid1"), f.json([]any{map[string]any{"Name": "defnet", "Bytes": conf}}))
+				f.write(filepath.Join(dir, "results", "defnet-cid1-eth0"), f.json(cached))
+				f.wantHarmlessGC(list)
+				f.removeNetns()
+				f.conf["cni.dev/valid-attachments"] = []any{}
+				f.ok("GC")
+				f.wantCalls("pa DEL eth0", "pa GC ")
 			})
 		}
 	}
@@ -104,36 +104,36 @@ func TestGCKeepsARunningPodOfMultus(t *testing.T) {
 
 // Without a list, the primary network would release the addresses of pods that predate Weft.
 func TestGCWithoutAListIsNotForwarded(t *testing.T) {
-	r := newRunning(t)
-	r.conf["cni.dev/valid-attachments"] = nil
-	r.ok("GC")
-	r.wantCalls()
+	f := newRunning(t)
+	f.conf["cni.dev/valid-attachments"] = nil
+	f.ok("GC")
+	f.wantCalls()
 }
 
 // CRI-O sends only one DEL.
 func TestOneFailedDelIsRetriedByTheNextCall(t *testing.T) {
 	for _, retryOnError := range []bool{false, true} {
-		r := newFixture(t)
-		r.conf["retryDeleteOnError"] = retryOnError
-		r.nad("default", "neta", r.delegate("pb", "cniVersion", "1.0.0", "fail", map[string]any{"DEL": map[string]any{"code": 5, "msg": "no", "times": 1}}))
-		r.pod(networks, "neta")
-		r.ok("ADD")
-		r.fails(5, "no", "DEL")
-		r.ok("DEL", "CNI_CONTAINERID=cid2")
-		r.wantClean()
+		f := newFixture(t)
+		f.conf["retryDeleteOnError"] = retryOnError
+		f.nad("default", "neta", f.delegate("pb", "cniVersion", "1.0.0", "fail", map[string]any{"DEL": map[string]any{"code": 5, "msg": "no", "times": 1}}))
+		f.pod(networks, "neta")
+		f.ok("ADD")
+		f.fails(5, "no", "DEL")
+		f.ok("DEL", "CNI_CONTAINERID=cid2")
+		f.wantClean()
 	}
 }
 
 // The runtime's own cache shows the pods that it attached before Weft was installed.
 func TestGCKeepsARunningPodThatPredatesWeft(t *testing.T) {
-	r := newRunning(t)
-	r.write(filepath.Join(r.dir, "lib/cni/results/defnet-cid1-eth0"), r.json(map[string]any{"kind": "cniCacheV1", "containerId": "cid1", "netns": r.netns}))
-	r.conf["cni.dev/valid-attachments"] = []any{}
-	gc := r.command("GC", "PATH=/usr/bin:/bin")
-	gc.Path, gc.Args = "/bin/sh", []string{"sh", "-c", `mount --bind "$0" /var/lib && exec "$1"`, filepath.Join(r.dir, "lib"), r.bin}
+	f := newRunning(t)
+	f.write(filepath.Join(f.dir, "lib/cni/results/defnet-cid1-eth0"), f.json(map[string]any{"kind": "cniCacheV1", "containerId": "cid1", "netns": f.netns}))
+	f.conf["cni.dev/valid-attachments"] = []any{}
+	gc := f.command("GC", "PATH=/usr/bin:/bin")
+	gc.Path, gc.Args = "/bin/sh", []string{"sh", "-c", `mount --bind "$0" /var/lib && exec "$1"`, filepath.Join(f.dir, "lib"), f.bin}
 	gc.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
-	a := r.finish(gc)
-	if calls := r.started(); a.status != 0 || len(calls) != 1 || !slices.Equal(valid(t, calls[0].Stdin), []string{"cid1/eth0"}) {
+	a := f.finish(gc)
+	if calls := f.started(); a.status != 0 || len(calls) != 1 || !slices.Equal(valid(t, calls[0].Stdin), []string{"cid1/eth0"}) {
 		t.Errorf("GC gave %+v and made the calls %+v; want one GC with cid1/eth0 as valid", a, calls)
 	}
 }

@@ -19,9 +19,9 @@ import (
 // returns each macvlan plugin's interface and the pod's secondary links when that plugin's DEL started.
 func linksAtDelete(t *testing.T, script string, chains ...string) []string {
 	t.Helper()
-	r := &trafficFixture{realFixture: newReal(t)}
-	r.sh(r.host, "ip link add lan0 up type bridge")
-	t.Cleanup(func() { r.sh(r.host, "ip link del lan0") })
+	f := &trafficFixture{realFixture: newReal(t)}
+	f.sh(f.host, "ip link add lan0 up type bridge")
+	t.Cleanup(func() { f.sh(f.host, "ip link del lan0") })
 	dir, plugins := t.TempDir(), binaries.Plugins(t)
 	log := filepath.Join(dir, "log")
 	for name, body := range map[string]string{
@@ -33,20 +33,20 @@ func linksAtDelete(t *testing.T, script string, chains ...string) []string {
 			t.Fatal(err)
 		}
 	}
-	r.path = dir + ":" + r.path
+	f.path = dir + ":" + f.path
 	var names []string
 	for i, list := range chains {
 		name := fmt.Sprint("n", i)
-		list = strings.NewReplacer("RANGE", fmt.Sprintf(`"subnet":"10.%d.0.0/24","dataDir":%q`, 2+i, r.leases()), "DIR", dir).Replace(list)
-		r.nad("default", name, map[string]any{"cniVersion": "1.0.0", "name": name, "plugins": json.RawMessage("[" + list + "]")})
+		list = strings.NewReplacer("RANGE", fmt.Sprintf(`"subnet":"10.%d.0.0/24","dataDir":%q`, 2+i, f.leases()), "DIR", dir).Replace(list)
+		f.nad("default", name, map[string]any{"cniVersion": "1.0.0", "name": name, "plugins": json.RawMessage("[" + list + "]")})
 		names = append(names, name)
 	}
-	r.pod(networks, strings.Join(names, ","))
-	r.ok("ADD")
-	r.sh(r.ns, script)
-	r.ok("DEL")
-	r.sh(r.ns, `for own in $(ip -br link | grep -oE '^own[0-9]'); do ip link del $own; done`)
-	r.wantGone()
+	f.pod(networks, strings.Join(names, ","))
+	f.ok("ADD")
+	f.sh(f.ns, script)
+	f.ok("DEL")
+	f.sh(f.ns, `for own in $(ip -br link | grep -oE '^own[0-9]'); do ip link del $own; done`)
+	f.wantGone()
 	calls, err := os.ReadFile(log)
 	if err != nil {
 		t.Fatal(err)

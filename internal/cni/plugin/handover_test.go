@@ -65,27 +65,27 @@ func serveAgent(l net.Listener, src planner.Source) {
 
 // Devices are handed over after the delegates. If that fails, the ADD is rolled back.
 func TestHandover(t *testing.T) {
-	r := newFixture(t)
-	socket := filepath.Join(r.dir, "agent.sock")
+	f := newFixture(t)
+	socket := filepath.Join(f.dir, "agent.sock")
 	listener, err := net.Listen("unix", socket)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer listener.Close()
 	var got []string
-	src := &claimed{r: r, got: &got}
+	src := &claimed{r: f, got: &got}
 	go serveAgent(listener, src)
-	delete(r.conf, "manifests")
-	r.conf["agentSocket"] = socket
-	r.ok("ADD")
+	delete(f.conf, "manifests")
+	f.conf["agentSocket"] = socket
+	f.ok("ADD")
 	if want := []string{"pa ADD eth0", "uid-1", "cid1", "eth0"}; !slices.Equal(got, want) {
 		t.Errorf("the hand-over saw %v, not %v", got, want)
 	}
-	r.ok("DEL")
-	r.calls()
+	f.ok("DEL")
+	f.calls()
 
 	src.err = cnierr.New(cnierr.Config, "device d", "", "podIfName \"eth0\" is taken")
-	r.fails(7, "podIfName", "ADD")
-	r.wantCalls("pa DEL eth0")
-	r.wantClean()
+	f.fails(7, "podIfName", "ADD")
+	f.wantCalls("pa DEL eth0")
+	f.wantClean()
 }

@@ -15,37 +15,37 @@ import (
 
 func TestSlowNetworkDoesNotBlockOtherPods(t *testing.T) {
 	const waiting = 8
-	r := newFixture(t)
-	r.nad("default", "neta", r.delegate("pb", "cniVersion", "1.0.0", "block", r.block("ADD")))
-	r.pod(networks, "neta")
+	f := newFixture(t)
+	f.nad("default", "neta", f.delegate("pb", "cniVersion", "1.0.0", "block", f.block("ADD")))
+	f.pod(networks, "neta")
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	defer r.unblock()
+	defer f.unblock()
 	for i := range waiting {
-		cmd := r.command("ADD", fmt.Sprintf("CNI_CONTAINERID=slow%d", i))
+		cmd := f.command("ADD", fmt.Sprintf("CNI_CONTAINERID=slow%d", i))
 		wg.Go(func() {
-			if a := r.finish(cmd); a.status != 0 {
+			if a := f.finish(cmd); a.status != 0 {
 				t.Errorf("ADD: %s", a.stdout)
 			}
 		})
 	}
-	eventually.True(t, "all slow plugins to start", func() bool { return len(r.started()) == 2*waiting })
-	r.pod()
-	r.ok("ADD")
-	r.ok("DEL")
+	eventually.True(t, "all slow plugins to start", func() bool { return len(f.started()) == 2*waiting })
+	f.pod()
+	f.ok("ADD")
+	f.ok("DEL")
 }
 
 func TestOnlyAnExplicitLimitIsHard(t *testing.T) {
 	t.Parallel()
-	r := newFixture(t)
-	delete(r.conf, "manifests")
-	r.conf["agentSocket"] = filepath.Join(r.dir, "no.sock")
-	r.conf["runtimeConfig"] = map[string]any{"io.kubernetes.cri.pod-annotations": map[string]string{}}
-	pool, err := slots.Open(r.state, 0)
+	f := newFixture(t)
+	delete(f.conf, "manifests")
+	f.conf["agentSocket"] = filepath.Join(f.dir, "no.sock")
+	f.conf["runtimeConfig"] = map[string]any{"io.kubernetes.cri.pod-annotations": map[string]string{}}
+	pool, err := slots.Open(f.state, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	usage, err := slots.ReadUsage(r.state, 0)
+	usage, err := slots.ReadUsage(f.state, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,12 +56,12 @@ func TestOnlyAnExplicitLimitIsHard(t *testing.T) {
 		}
 		defer slots.Release(slot)
 	}
-	r.ok("ADD")
-	r.ok("DEL")
-	r.wantCalls("pa ADD eth0", "pa DEL eth0")
+	f.ok("ADD")
+	f.ok("DEL")
+	f.wantCalls("pa ADD eth0", "pa DEL eth0")
 
-	r.conf["delegateLimit"], r.conf["timeout"] = usage.Limit, "2s"
-	r.fails(11, "timed out waiting for other CNI plugin calls", "ADD")
-	r.wantCalls()
-	r.wantClean()
+	f.conf["delegateLimit"], f.conf["timeout"] = usage.Limit, "2s"
+	f.fails(11, "timed out waiting for other CNI plugin calls", "ADD")
+	f.wantCalls()
+	f.wantClean()
 }

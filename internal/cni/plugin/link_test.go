@@ -89,9 +89,9 @@ func TestUnplugKeepsAddressWhileRenamedLinkExists(t *testing.T) {
 	s.hotPlug(s.agent, "neta@net1,netb@net2", 0) // rewrites the record
 	s.ip(s.ns, "link set net1 down", "link set net1 name data up", "link add net1 type bridge")
 	s.agent.Ask("netb@net2")
-	answer := s.wantOutcome(s.applyCommand(apply.Plug), apply.Done)
-	if want := "renamed the interface to data"; len(answer.Failed) != 1 || !strings.Contains(answer.Failed[0], want) {
-		t.Errorf("got %+v, want one failure with %q", answer, want)
+	res := s.wantOutcome(s.applyCommand(apply.Plug), apply.Done)
+	if want := "renamed the interface to data"; len(res.Failed) != 1 || !strings.Contains(res.Failed[0], want) {
+		t.Errorf("got %+v, want one failure with %q", res, want)
 	}
 	if _, present := s.link("net1"); !present || !s.decoded().Attachments[2].Pending() {
 		t.Error("want the pod's own link and the attachment kept")

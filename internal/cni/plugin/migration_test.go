@@ -87,9 +87,9 @@ func TestInterfacePluggedIntoFormerTargetIsNotSilent(t *testing.T) {
 }
 
 func TestTargetThatCannotBeSilencedStartsWithWarning(t *testing.T) {
-	r, a := newPlugged(t, "neta", nil) // its namespace is a plain file
-	r.ok("DEL")
+	f, a := newPlugged(t, "neta", nil) // its namespace is a plain file
+	f.ok("DEL")
 	a.Migrate(true)
-	r.warns("interface net1: this migration's target pod may interrupt the VM's connections", "ADD")
-	r.ok("DEL")
+	f.warns("interface net1: this migration's target pod may interrupt the VM's connections", "ADD")
+	f.ok("DEL")
 }

@@ -19,15 +19,15 @@ import (
 // A new namespace may reuse the path and inode of a deleted pod's. That pod's DEL must not enter it.
 func TestNamespaceWithAFormerInode(t *testing.T) {
 	kerneltest.Need(t)
-	r := podWithReusedInode(t, kerneltest.RemovableNetns(t))
-	r.wantOutcome(r.applyCommand(apply.Undo), apply.Done)
-	for _, e := range r.started() {
+	f := podWithReusedInode(t, kerneltest.RemovableNetns(t))
+	f.wantOutcome(f.applyCommand(apply.Undo), apply.Done)
+	for _, e := range f.started() {
 		if e.Netns != "" {
 			t.Errorf("%s %s was sent into the namespace of another pod", e.Type, e.Command)
 		}
 	}
-	r.wantCalls("pb DEL net1", "pa DEL eth0")
-	r.wantClean()
+	f.wantCalls("pb DEL net1", "pa DEL eth0")
+	f.wantClean()
 }
 
 // podWithReusedInode returns a pod whose namespace's path and inode now belong to a new namespace. Any
@@ -37,14 +37,14 @@ func podWithReusedInode(t *testing.T, path string) *fixture {
 	pods := map[uint64]*fixture{}
 	for range 1000 {
 		inode := namespace(t, path)
-		if r := pods[inode]; r != nil {
-			return r
+		if f := pods[inode]; f != nil {
+			return f
 		}
-		r := newFixture(t)
-		r.netns, pods[inode] = path, r
-		r.pod(networks, "neta")
-		r.ok("ADD")
-		r.calls()
+		f := newFixture(t)
+		f.netns, pods[inode] = path, f
+		f.pod(networks, "neta")
+		f.ok("ADD")
+		f.calls()
 		if err := kernel.RemoveNetns(path); err != nil {
 			t.Fatal(err)
 		}

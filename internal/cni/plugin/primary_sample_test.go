@@ -10,11 +10,11 @@ import (
 
 // Version 0.5.0 wrote the table. Never regenerate it.
 func TestHotPlugKeepsConnectionsInReplyTableOfEarlierVersion(t *testing.T) {
-	r := startTraffic(t, asksDefault)
-	r.sh(r.ns, "nft flush ruleset; nft -f testdata/18436ae3/weft-primary.nft")
-	open := r.connect(r.primaryFlows())
-	r.hotPlug(r.agent, strings.Replace(asksDefault, "}]", `},{"name":"nodelan"}]`, 1), 0)
-	r.hotPlug(r.agent, asksDefault, 0)
-	r.wantAlive(open)
-	r.connect(r.primaryFlows())
+	f := startTraffic(t, asksDefault)
+	f.sh(f.ns, "nft flush ruleset; nft -f testdata/18436ae3/weft-primary.nft")
+	open := f.connect(f.primaryFlows())
+	f.hotPlug(f.agent, strings.Replace(asksDefault, "}]", `},{"name":"nodelan"}]`, 1), 0)
+	f.hotPlug(f.agent, asksDefault, 0)
+	f.wantAlive(open)
+	f.connect(f.primaryFlows())
 }

@@ -28,35 +28,35 @@ type realFixture struct {
 
 func newReal(t *testing.T) *realFixture {
 	t.Helper()
-	r := &realFixture{fixture: newFixture(t), ns: kerneltest.Netns(t)}
+	f := &realFixture{fixture: newFixture(t), ns: kerneltest.Netns(t)}
 	host, err := kernel.OpenNetns("/proc/thread-self/ns/net")
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.host = host
+	f.host = host
 	t.Cleanup(func() {
 		if err := host.Close(); err != nil {
 			t.Error(err)
 		}
 	})
-	r.path = binaries.Weft(t, "weft-cni", "weft-planner", "weft-planner-kube") + ":" + binaries.Plugins(t)
-	r.netns = r.ns.Path()
-	r.conf["delegates"] = []any{r.bridge("defnet", "br0", "10.1.0.0/24", "fd01::/64")}
-	return r
+	f.path = binaries.Weft(t, "weft-cni", "weft-planner", "weft-planner-kube") + ":" + binaries.Plugins(t)
+	f.netns = f.ns.Path()
+	f.conf["delegates"] = []any{f.bridge("defnet", "br0", "10.1.0.0/24", "fd01::/64")}
+	return f
 }
 
-func (r *realFixture) leases() string { return filepath.Join(r.dir, "leases") }
+func (f *realFixture) leases() string { return filepath.Join(f.dir, "leases") }
 
 // bridge is a bridge network with host-local addresses and default routes of both families.
-func (r *realFixture) bridge(name, bridge string, subnets ...string) map[string]any {
-	r.t.Cleanup(func() { _ = r.host.RemoveLink(bridge) })
+func (f *realFixture) bridge(name, bridge string, subnets ...string) map[string]any {
+	f.t.Cleanup(func() { _ = f.host.RemoveLink(bridge) })
 	return map[string]any{
 		"cniVersion": "1.0.0", "name": name, "type": "bridge", "bridge": bridge, "isGateway": true,
-		"ipam": r.hostLocal(subnets...),
+		"ipam": f.hostLocal(subnets...),
 	}
 }
 
-func (r *realFixture) hostLocal(subnets ...string) map[string]any {
+func (f *realFixture) hostLocal(subnets ...string) map[string]any {
 	ranges, routes := []any{}, []any{}
 	for _, s := range subnets {
 		ranges = append(ranges, []any{map[string]any{"subnet": s}})
@@ -66,14 +66,14 @@ func (r *realFixture) hostLocal(subnets ...string) map[string]any {
 		}
 		routes = append(routes, map[string]any{"dst": all})
 	}
-	return map[string]any{"type": "host-local", "dataDir": r.leases(), "ranges": ranges, "routes": routes}
+	return map[string]any{"type": "host-local", "dataDir": f.leases(), "ranges": ranges, "routes": routes}
 }
 
-func (r *realFixture) link(name string) (kernel.Link, bool) {
-	r.t.Helper()
-	links, err := r.ns.Links()
+func (f *realFixture) link(name string) (kernel.Link, bool) {
+	f.t.Helper()
+	links, err := f.ns.Links()
 	if err != nil {
-		r.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	i := slices.IndexFunc(links, func(l kernel.Link) bool { return l.Name == name })
 	if i < 0 {
@@ -83,11 +83,11 @@ func (r *realFixture) link(name string) (kernel.Link, bool) {
 }
 
 // wantDefault checks that a family has that default route and no other; "" = none.
-func (r *realFixture) wantDefault(family kernel.Family, want string) {
-	r.t.Helper()
-	routes, err := r.ns.DefaultRoutes(family)
+func (f *realFixture) wantDefault(family kernel.Family, want string) {
+	f.t.Helper()
+	routes, err := f.ns.DefaultRoutes(family)
 	if err != nil {
-		r.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	got := []string{}
 	for _, route := range routes {
@@ -96,7 +96,7 @@ func (r *realFixture) wantDefault(family kernel.Family, want string) {
 		}
 	}
 	if strings.Join(got, ",") != want {
-		r.t.Errorf("%v default routes %v, want %q", family, got, want)
+		f.t.Errorf("%v default routes %v, want %q", family, got, want)
 	}
 }
 
@@ -131,52 +131,52 @@ func TestDefaultRoutes(t *testing.T) {
 		"not asked":    {`[{"name":"neta"}]`, "10.1.0.1 eth0", "fd01::1 eth0"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newReal(t)
-			conf := r.bridge("second", "br1", "10.2.0.0/24", "fd02::/64")
+			f := newReal(t)
+			conf := f.bridge("second", "br1", "10.2.0.0/24", "fd02::/64")
 			delete(conf["ipam"].(map[string]any), "routes")
-			r.nad("default", "neta", conf)
-			r.pod(networks, c.annotation)
-			out := r.ok("ADD")
-			r.wantDefault(kernel.IPv4, c.v4)
-			r.wantDefault(kernel.IPv6, c.v6)
+			f.nad("default", "neta", conf)
+			f.pod(networks, c.annotation)
+			out := f.ok("ADD")
+			f.wantDefault(kernel.IPv4, c.v4)
+			f.wantDefault(kernel.IPv6, c.v6)
 			if onEth0 := strings.HasSuffix(c.v4, "eth0"); strings.Contains(out, "0.0.0.0/0") != onEth0 {
 				t.Errorf("IPv4 default on %q, but the result says %s", c.v4, out)
 			}
 			if onEth0 := strings.HasSuffix(c.v6, "eth0"); strings.Contains(out, "::/0") != onEth0 {
 				t.Errorf("IPv6 default on %q, but the result says %s", c.v6, out)
 			}
-			r.ok("CHECK")
-			if again := r.ok("ADD"); again != out {
+			f.ok("CHECK")
+			if again := f.ok("ADD"); again != out {
 				t.Errorf("repeated ADD: %s", again)
 			}
-			r.ok("DEL")
-			r.wantGone()
+			f.ok("DEL")
+			f.wantGone()
 		})
 	}
 }
 
 // CHECK detects a changed default route.
 func TestCheckReadsTheDefaultRoute(t *testing.T) {
-	r := newReal(t)
-	r.nad("default", "neta", r.bridge("second", "br1", "10.2.0.0/24"))
-	r.pod(networks, `[{"name":"neta","default-route":["10.2.0.1"]}]`)
-	r.ok("ADD")
-	r.ok("CHECK")
-	if err := r.ns.SetDefaultRoute("eth0", netip.MustParseAddr("10.1.0.1")); err != nil {
+	f := newReal(t)
+	f.nad("default", "neta", f.bridge("second", "br1", "10.2.0.0/24"))
+	f.pod(networks, `[{"name":"neta","default-route":["10.2.0.1"]}]`)
+	f.ok("ADD")
+	f.ok("CHECK")
+	if err := f.ns.SetDefaultRoute("eth0", netip.MustParseAddr("10.1.0.1")); err != nil {
 		t.Fatal(err)
 	}
-	r.fails(103, "10.2.0.1", "CHECK")
-	r.ok("DEL")
-	r.wantGone()
+	f.fails(103, "10.2.0.1", "CHECK")
+	f.ok("DEL")
+	f.wantGone()
 }
 
 // An unreachable gateway rolls back the ADD.
 func TestUnreachableGateway(t *testing.T) {
-	r := newReal(t)
-	r.nad("default", "neta", r.bridge("second", "br1", "10.2.0.0/24"))
-	r.pod(networks, `[{"name":"neta","default-route":["192.0.2.1"]}]`)
-	r.fails(103, "192.0.2.1", "ADD")
-	r.wantGone()
+	f := newReal(t)
+	f.nad("default", "neta", f.bridge("second", "br1", "10.2.0.0/24"))
+	f.pod(networks, `[{"name":"neta","default-route":["192.0.2.1"]}]`)
+	f.fails(103, "192.0.2.1", "ADD")
+	f.wantGone()
 }
 
 // Every reference plugin that the kernel supports passes ADD, CHECK and DEL without leaks.
@@ -334,15 +334,15 @@ func skip(t *testing.T, format string, args ...any) {
 }
 
 // veth creates a veth pair on the host for the duration of the test.
-func (r *realFixture) veth(name, peer string) {
-	r.t.Helper()
-	if err := r.host.AddVeth(name, r.host, peer); err != nil {
-		r.t.Fatal(err)
+func (f *realFixture) veth(name, peer string) {
+	f.t.Helper()
+	if err := f.host.AddVeth(name, f.host, peer); err != nil {
+		f.t.Fatal(err)
 	}
-	r.t.Cleanup(func() { _ = r.host.RemoveLink(name) })
+	f.t.Cleanup(func() { _ = f.host.RemoveLink(name) })
 	for _, l := range []string{name, peer} {
-		if err := r.host.SetUp(l, true); err != nil {
-			r.t.Fatal(err)
+		if err := f.host.SetUp(l, true); err != nil {
+			f.t.Fatal(err)
 		}
 	}
 }

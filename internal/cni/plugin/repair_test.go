@@ -19,36 +19,36 @@ import (
 )
 
 // lost describes an interface as the agent would.
-func (r *realFixture) lost(ifName string) apply.Lost {
-	r.t.Helper()
-	s, err := record.Decode(r.journaled(), journal.BootID())
+func (f *realFixture) lost(ifName string) apply.Lost {
+	f.t.Helper()
+	s, err := record.Decode(f.journaled(), journal.BootID())
 	if err != nil {
-		r.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	i := slices.IndexFunc(s.Attachments, func(a record.Attachment) bool { return a.IfName == ifName })
 	return apply.Lost{IfName: ifName, Index: s.Attachments[i].Link.Index}
 }
 
 // repair checks that a repair fails with this text, or succeeds if it is empty.
-func (r *realFixture) repair(lost apply.Lost, want apply.Outcome, failure string) {
-	r.t.Helper()
-	answer := r.wantOutcome(r.applyCommandFor(apply.Request{
-		Version: apply.Version, Task: apply.Repair, Conf: []byte(r.json(r.conf)), Key: "cid1-eth0", Begun: r.begun(), Lost: lost,
+func (f *realFixture) repair(lost apply.Lost, want apply.Outcome, failure string) {
+	f.t.Helper()
+	res := f.wantOutcome(f.applyCommandFor(apply.Request{
+		Version: apply.Version, Task: apply.Repair, Conf: []byte(f.json(f.conf)), Key: "cid1-eth0", Begun: f.begun(), Lost: lost,
 	}), want)
-	if got := strings.Join(answer.Failed, "; "); (got == "") != (failure == "") || !strings.Contains(got, failure) {
-		r.t.Fatalf("the repair of %s failed with %q, want %q", lost.IfName, got, failure)
+	if got := strings.Join(res.Failed, "; "); (got == "") != (failure == "") || !strings.Contains(got, failure) {
+		f.t.Fatalf("the repair of %s failed with %q, want %q", lost.IfName, got, failure)
 	}
 }
 
 // interfaces lists the pod's links with their MACs and addresses.
-func (tf *trafficFixture) interfaces() string {
-	return tf.sh(tf.ns, `{ ip -br link; ip -br address show scope global; } | sed -E 's/@[^ ]*//; s/ +(UP|DOWN|UNKNOWN|LOWERLAYERDOWN) +/ /; s/ *<.*//; s/ +/ /g' | sort`)
+func (f *trafficFixture) interfaces() string {
+	return f.sh(f.ns, `{ ip -br link; ip -br address show scope global; } | sed -E 's/@[^ ]*//; s/ +(UP|DOWN|UNKNOWN|LOWERLAYERDOWN) +/ /; s/ *<.*//; s/ +/ /g' | sort`)
 }
 
 // listPodCIDR adds the pod CIDR to clusterRoutes. A pod that has lost its default route can answer other
 // nodes' pods only then, because the kernel needs a route before nftables can recognize a reply.
-func (tf *trafficFixture) listPodCIDR() {
-	tf.conf["clusterRoutes"] = []string{"10.96.0.0/12", "fd96::/108", "10.1.0.0/16", "fd01::/48"}
+func (f *trafficFixture) listPodCIDR() {
+	f.conf["clusterRoutes"] = []string{"10.96.0.0/12", "fd96::/108", "10.1.0.0/16", "fd01::/48"}
 }
 
 // withinCluster omits the connections of outside clients, which pause while the pod has no default route.
@@ -62,27 +62,27 @@ func withinCluster(open []net.Conn) []net.Conn {
 func TestRepairRestoresAddressesAndRoutesAndKeepsThePrimaryNetwork(t *testing.T) {
 	for name, tt := range captures() {
 		t.Run(name, func(t *testing.T) {
-			r := newTraffic(t, "bridge")
+			f := newTraffic(t, "bridge")
 			if tt.asked == asksDefault {
-				r.listPodCIDR()
+				f.listPodCIDR()
 			}
-			r.agent.Ask(tt.asked)
-			r.ok("ADD")
-			r.connect(r.primaryFlows())
+			f.agent.Ask(tt.asked)
+			f.ok("ADD")
+			f.connect(f.primaryFlows())
 			// A probe's source address is on the link that is recreated.
-			open, before := r.connect(r.primaryFlows()[2:]), r.interfaces()+r.routing()
-			r.sh(r.host, "ip link del lan0")
+			open, before := f.connect(f.primaryFlows()[2:]), f.interfaces()+f.routing()
+			f.sh(f.host, "ip link del lan0")
 			if tt.asked == asksDefault {
-				r.wantAlive(withinCluster(open))
+				f.wantAlive(withinCluster(open))
 			} else {
-				r.wantAlive(open)
+				f.wantAlive(open)
 			}
-			r.createLAN()
-			r.repair(r.lost("net1"), apply.Done, "")
-			r.wantAlive(open)
-			r.connect(r.primaryFlows())
-			r.connect(flows("the secondary network", r.ns, dualStack{}, tt.reaches))
-			if diff := cmp.Diff(before, r.interfaces()+r.routing()); diff != "" {
+			f.createLAN()
+			f.repair(f.lost("net1"), apply.Done, "")
+			f.wantAlive(open)
+			f.connect(f.primaryFlows())
+			f.connect(flows("the secondary network", f.ns, dualStack{}, tt.reaches))
+			if diff := cmp.Diff(before, f.interfaces()+f.routing()); diff != "" {
 				t.Errorf("links and routes after the repair (-want +got):\n%s", diff)
 			}
 		})
@@ -91,67 +91,67 @@ func TestRepairRestoresAddressesAndRoutesAndKeepsThePrimaryNetwork(t *testing.T)
 
 // The pod has no default route while its owner is lost, so only Weft's table still holds the primary one.
 func TestHotPlugDuringALossKeepsThePrimaryNetwork(t *testing.T) {
-	r := newTraffic(t, "bridge")
-	r.listPodCIDR()
-	r.agent.Network("extra", `{"cniVersion":"1.0.0","name":"extra","type":"macvlan","master":"pods0"}`)
-	r.ok("ADD")
-	plain := r.routing()
-	r.hotPlug(r.agent, asksDefault, 0)
-	open := r.connect(r.primaryFlows()[2:])
-	r.sh(r.host, "ip link del lan0")
-	r.hotPlug(r.agent, strings.Replace(asksDefault, "}]", `},{"name":"extra"}]`, 1), 0)
-	r.wantAlive(withinCluster(open))
-	r.createLAN()
-	r.repair(r.lost("net1"), apply.Done, "")
-	r.wantAlive(open)
-	r.connect(r.primaryFlows())
-	r.wantDefaults("198.51.100.1 net1", "2001:db8:1::1 net1")
+	f := newTraffic(t, "bridge")
+	f.listPodCIDR()
+	f.agent.Network("extra", `{"cniVersion":"1.0.0","name":"extra","type":"macvlan","master":"pods0"}`)
+	f.ok("ADD")
+	plain := f.routing()
+	f.hotPlug(f.agent, asksDefault, 0)
+	open := f.connect(f.primaryFlows()[2:])
+	f.sh(f.host, "ip link del lan0")
+	f.hotPlug(f.agent, strings.Replace(asksDefault, "}]", `},{"name":"extra"}]`, 1), 0)
+	f.wantAlive(withinCluster(open))
+	f.createLAN()
+	f.repair(f.lost("net1"), apply.Done, "")
+	f.wantAlive(open)
+	f.connect(f.primaryFlows())
+	f.wantDefaults("198.51.100.1 net1", "2001:db8:1::1 net1")
 
-	r.sh(r.host, "ip link del lan0")
-	r.hotPlug(r.agent, "", 0)
-	r.createLAN()
-	if diff := cmp.Diff(plain, r.routing()); diff != "" {
+	f.sh(f.host, "ip link del lan0")
+	f.hotPlug(f.agent, "", 0)
+	f.createLAN()
+	if diff := cmp.Diff(plain, f.routing()); diff != "" {
 		t.Errorf("routing after detaching the lost network (-want +got):\n%s", diff)
 	}
 }
 
 func TestRepairLeavesTheDefaultRouteToItsOwner(t *testing.T) {
-	r := newTraffic(t, "bridge")
-	gateway := r.bridge("gateway", "br2", "10.2.0.0/24", "fd02::/64")
+	f := newTraffic(t, "bridge")
+	gateway := f.bridge("gateway", "br2", "10.2.0.0/24", "fd02::/64")
 	gateway["isDefaultGateway"] = true // the plugin adds default routes at every ADD
 	delete(gateway["ipam"].(map[string]any), "routes")
-	r.agent.Network("gateway", r.json(gateway))
-	r.agent.Ask(strings.Replace(asksDefault, "[", `[{"name":"gateway"},`, 1))
-	r.ok("ADD")
-	r.sh(r.ns, "ip link del net1")
-	r.repair(r.lost("net1"), apply.Done, "")
-	r.wantDefaults("198.51.100.1 net2", "2001:db8:1::1 net2")
+	f.agent.Network("gateway", f.json(gateway))
+	f.agent.Ask(strings.Replace(asksDefault, "[", `[{"name":"gateway"},`, 1))
+	f.ok("ADD")
+	f.sh(f.ns, "ip link del net1")
+	f.repair(f.lost("net1"), apply.Done, "")
+	f.wantDefaults("198.51.100.1 net2", "2001:db8:1::1 net2")
 }
 
 func TestFailedRepairKeepsTheAddressAndCanBeRepeated(t *testing.T) {
-	r := newTraffic(t, "bridge")
-	r.agent.Network("chain", fmt.Sprintf(`{"cniVersion":"1.0.0","name":"chain","plugins":[{"type":"macvlan","master":"lan0",
-		"ipam":{"type":"host-local","subnet":"198.51.100.0/24","dataDir":%q}},{"type":"tuning","mtu":1400,"dataDir":%q}]}`, r.leases(), t.TempDir()))
-	r.agent.Ask("chain")
-	r.ok("ADD")
-	before, lost := r.interfaces(), r.lost("net1")
-	r.sh(r.host, "ip link del lan0")
-	r.repair(lost, apply.Done, "Link not found")
-	r.createLAN()
-	r.sh(r.host, "ip link set lan0 mtu 1300")
-	r.repair(lost, apply.Done, "tuning")
-	if _, left := r.link("net1"); left || !slices.Contains(r.files(r.leases()+"/chain"), "198.51.100.2") {
-		t.Fatalf("want no net1 and a reserved address, got the reservations %q and:\n%s", r.files(r.leases()+"/chain"), r.interfaces())
+	f := newTraffic(t, "bridge")
+	f.agent.Network("chain", fmt.Sprintf(`{"cniVersion":"1.0.0","name":"chain","plugins":[{"type":"macvlan","master":"lan0",
+		"ipam":{"type":"host-local","subnet":"198.51.100.0/24","dataDir":%q}},{"type":"tuning","mtu":1400,"dataDir":%q}]}`, f.leases(), t.TempDir()))
+	f.agent.Ask("chain")
+	f.ok("ADD")
+	before, lost := f.interfaces(), f.lost("net1")
+	f.sh(f.host, "ip link del lan0")
+	f.repair(lost, apply.Done, "Link not found")
+	f.createLAN()
+	f.sh(f.host, "ip link set lan0 mtu 1300")
+	f.repair(lost, apply.Done, "tuning")
+	if _, left := f.link("net1"); left || !slices.Contains(f.files(f.leases()+"/chain"), "198.51.100.2") {
+		t.Fatalf("want no net1 and a reserved address, got the reservations %q and:\n%s", f.files(f.leases()+"/chain"), f.interfaces())
 	}
-	r.sh(r.host, "ip link set lan0 mtu 1500")
-	r.repair(lost, apply.Done, "")
-	r.repair(lost, apply.Kept, "") // the agent's view may lag
-	if link, _ := r.link("net1"); link.MTU != 1400 || r.interfaces() != before {
-		t.Errorf("net1 has MTU %d, want 1400; links:\n%swant:\n%s", link.MTU, r.interfaces(), before)
+	f.sh(f.host, "ip link set lan0 mtu 1500")
+	f.repair(lost, apply.Done, "")
+	f.repair(lost, apply.Kept, "") // the agent's view may lag
+	if link, _ := f.link("net1"); link.MTU != 1400 || f.interfaces() != before {
+		t.Errorf("net1 has MTU %d, want 1400; links:\n%swant:\n%s", link.MTU, f.interfaces(), before)
 	}
-	r.ok("DEL")
-	r.wantGone()
-	r.sh(r.ns, "ip link add eth0 type bridge") // for the fixture's cleanup
+	f.ok("DEL")
+	f.wantGone()
+	f.sh(f.ns, "ip link add eth0 type bridge") // for the fixture's cleanup
 }
 
 func TestRepairChangesNothingThatThePodArranged(t *testing.T) {
@@ -169,15 +169,15 @@ func TestRepairChangesNothingThatThePodArranged(t *testing.T) {
 		"not lost but renamed": {"ip link set net1 down; ip link set net1 name data", "it still exists", false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newTraffic(t, "bridge")
-			r.agent.Network("neta", r.json(r.bridge("neta", "br2", "10.2.0.0/24")))
-			r.agent.Ask("neta")
-			r.ok("ADD")
-			r.sh(r.ns, strings.Replace(tt.script, "OTHER", kerneltest.Netns(t).Path(), 1))
-			before, lost := r.interfaces(), r.lost("net1")
+			f := newTraffic(t, "bridge")
+			f.agent.Network("neta", f.json(f.bridge("neta", "br2", "10.2.0.0/24")))
+			f.agent.Ask("neta")
+			f.ok("ADD")
+			f.sh(f.ns, strings.Replace(tt.script, "OTHER", kerneltest.Netns(t).Path(), 1))
+			before, lost := f.interfaces(), f.lost("net1")
 			lost.Unbridged = tt.unbridged
-			r.repair(lost, apply.Done, tt.want)
-			if diff := cmp.Diff(before, r.interfaces()); diff != "" {
+			f.repair(lost, apply.Done, tt.want)
+			if diff := cmp.Diff(before, f.interfaces()); diff != "" {
 				t.Errorf("links (-want +got):\n%s", diff)
 			}
 		})
@@ -186,18 +186,18 @@ func TestRepairChangesNothingThatThePodArranged(t *testing.T) {
 
 // The chained plugin is tuning under a name that Weft does not know.
 func TestRepairLeavesUnknownPluginsAlone(t *testing.T) {
-	r := newTraffic(t, "bridge")
-	r.installAs("vendor", "tuning")
-	r.agent.Network("chain", fmt.Sprintf(`{"cniVersion":"1.0.0","name":"chain","plugins":[{"type":"macvlan","master":"lan0",
-		"ipam":{"type":"host-local","subnet":"198.51.100.0/24","dataDir":%q}},{"type":"vendor","dataDir":%q}]}`, r.leases(), t.TempDir()))
-	r.agent.Ask("chain")
-	r.ok("ADD")
-	r.sh(r.ns, "ip link del net1")
-	r.repair(r.lost("net1"), apply.Done, "whether the plugin vendor can run again safely")
-	if _, restored := r.link("net1"); restored {
+	f := newTraffic(t, "bridge")
+	f.installAs("vendor", "tuning")
+	f.agent.Network("chain", fmt.Sprintf(`{"cniVersion":"1.0.0","name":"chain","plugins":[{"type":"macvlan","master":"lan0",
+		"ipam":{"type":"host-local","subnet":"198.51.100.0/24","dataDir":%q}},{"type":"vendor","dataDir":%q}]}`, f.leases(), t.TempDir()))
+	f.agent.Ask("chain")
+	f.ok("ADD")
+	f.sh(f.ns, "ip link del net1")
+	f.repair(f.lost("net1"), apply.Done, "whether the plugin vendor can run again safely")
+	if _, restored := f.link("net1"); restored {
 		t.Error("net1 exists, want it to stay lost")
 	}
-	r.ok("DEL")
-	r.wantGone()
-	r.sh(r.ns, "ip link add eth0 type bridge") // for the fixture's cleanup
+	f.ok("DEL")
+	f.wantGone()
+	f.sh(f.ns, "ip link add eth0 type bridge") // for the fixture's cleanup
 }

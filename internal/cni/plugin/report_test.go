@@ -58,26 +58,26 @@ func TestAddWaitsForNetworkStatus(t *testing.T) {
 		"agent keeps crashing":    {[]*protocol.Response{nil}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newFixture(t)
-			r.serveReports(c.responses)
+			f := newFixture(t)
+			f.serveReports(c.responses)
 			// weft-cni could plan this pod by itself, but must not.
-			r.conf["runtimeConfig"] = map[string]any{"io.kubernetes.cri.pod-annotations": map[string]string{}}
-			r.conf["delegates"] = append(r.conf["delegates"].([]any), r.delegate("pb", "cniVersion", "1.0.0", "name", "second"))
+			f.conf["runtimeConfig"] = map[string]any{"io.kubernetes.cri.pod-annotations": map[string]string{}}
+			f.conf["delegates"] = append(f.conf["delegates"].([]any), f.delegate("pb", "cniVersion", "1.0.0", "name", "second"))
 			if c.starts {
-				r.ok("ADD")
-				r.wantCalls("pa ADD eth0", "pb ADD net1")
+				f.ok("ADD")
+				f.wantCalls("pa ADD eth0", "pb ADD net1")
 				return
 			}
-			r.fails(11, "network-status", "ADD")
-			r.wantCalls("pa ADD eth0", "pb ADD net1", "pb DEL net1", "pa DEL eth0")
-			r.wantClean()
+			f.fails(11, "network-status", "ADD")
+			f.wantCalls("pa ADD eth0", "pb ADD net1", "pb DEL net1", "pa DEL eth0")
+			f.wantClean()
 		})
 	}
 }
 
 func TestPlainPodStartsWithoutNetworkStatus(t *testing.T) {
-	r := newFixture(t)
-	r.serveReports([]*protocol.Response{nil})
-	r.warns("network-status will be written", "ADD")
-	r.wantCalls("pa ADD eth0")
+	f := newFixture(t)
+	f.serveReports([]*protocol.Response{nil})
+	f.warns("network-status will be written", "ADD")
+	f.wantCalls("pa ADD eth0")
 }

@@ -14,27 +14,27 @@ import (
 
 // A plugin whose daemon is down fails ADD and DEL for every sandbox that the kubelet tries.
 func TestRemovedSandboxFreesItsLeaseWhileDelFails(t *testing.T) {
-	r := newFixture(t)
-	a := r.startIPAM("neta", "fail", failOn(11, "ADD", "DEL"))
-	r.fails(11, "broken", "ADD")
-	r.fails(11, "broken", "DEL")
-	r.fails(11, "broken", "DEL")
-	r.warns("reporting success", "DEL")
+	f := newFixture(t)
+	a := f.startIPAM("neta", "fail", failOn(11, "ADD", "DEL"))
+	f.fails(11, "broken", "ADD")
+	f.fails(11, "broken", "DEL")
+	f.fails(11, "broken", "DEL")
+	f.warns("reporting success", "DEL")
 	sweep := func() {
 		t.Helper()
-		if err := os.Chtimes(filepath.Join(r.state, statedir.Sweep, "cid1-eth0"), time.Now(), time.Now()); err != nil {
+		if err := os.Chtimes(filepath.Join(f.state, statedir.Sweep, "cid1-eth0"), time.Now(), time.Now()); err != nil {
 			t.Fatal(err)
 		}
-		r.ok("DEL", "CNI_CONTAINERID=cid2")
+		f.ok("DEL", "CNI_CONTAINERID=cid2")
 	}
 	sweep()
-	r.wantLeased(a, "net1")
-	if err := os.Remove(r.netns); err != nil {
+	f.wantLeased(a, "net1")
+	if err := os.Remove(f.netns); err != nil {
 		t.Fatal(err)
 	}
 	sweep()
-	r.wantLeased(a)
-	if !r.decoded().Attachments[1].Pending() {
+	f.wantLeased(a)
+	if !f.decoded().Attachments[1].Pending() {
 		t.Error("the plugin's DEL is no longer retried")
 	}
 }

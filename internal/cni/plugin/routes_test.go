@@ -26,38 +26,38 @@ import (
 // and b3, which define no routes.
 func newRouted(t *testing.T, asked string) (*realFixture, *plannertest.Agent) {
 	t.Helper()
-	r := newReal(t)
-	socket := filepath.Join(r.dir, "agent.sock")
+	f := newReal(t)
+	socket := filepath.Join(f.dir, "agent.sock")
 	a := plannertest.Listen(t, socket)
 	a.Ask(asked)
 	for i, name := range []string{"b2", "b3"} {
-		conf := r.bridge(name, "br"+name, fmt.Sprintf("10.%d.0.0/24", i+2), fmt.Sprintf("fd0%d::/64", i+2))
+		conf := f.bridge(name, "br"+name, fmt.Sprintf("10.%d.0.0/24", i+2), fmt.Sprintf("fd0%d::/64", i+2))
 		delete(conf["ipam"].(map[string]any), "routes")
-		a.Network(name, r.json(conf))
+		a.Network(name, f.json(conf))
 	}
-	r.conf["agentSocket"] = socket
-	delete(r.conf, "manifests")
-	r.ok("ADD")
-	return r, a
+	f.conf["agentSocket"] = socket
+	delete(f.conf, "manifests")
+	f.ok("ADD")
+	return f, a
 }
 
 // hotPlug applies a new annotation and checks the number of failed attachments.
-func (r *realFixture) hotPlug(a *plannertest.Agent, asked string, failed int) {
-	r.t.Helper()
+func (f *realFixture) hotPlug(a *plannertest.Agent, asked string, failed int) {
+	f.t.Helper()
 	a.Ask(asked)
-	if answer := r.wantOutcome(r.applyCommand(apply.Plug), apply.Done); len(answer.Failed) != failed {
-		r.t.Fatalf("networks %s: got %+v, want %d failures", asked, answer, failed)
+	if res := f.wantOutcome(f.applyCommand(apply.Plug), apply.Done); len(res.Failed) != failed {
+		f.t.Fatalf("networks %s: got %+v, want %d failures", asked, res, failed)
 	}
 }
 
 // wantDefaults checks the default routes in the kernel and in network-status.
-func (r *realFixture) wantDefaults(v4, v6 string) {
-	r.t.Helper()
-	r.wantDefault(kernel.IPv4, v4)
-	r.wantDefault(kernel.IPv6, v6)
-	s, err := record.Decode(r.journaled(), journal.BootID())
+func (f *realFixture) wantDefaults(v4, v6 string) {
+	f.t.Helper()
+	f.wantDefault(kernel.IPv4, v4)
+	f.wantDefault(kernel.IPv6, v6)
+	s, err := record.Decode(f.journaled(), journal.BootID())
 	if err != nil {
-		r.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	got := map[bool][]string{}
 	for i := range s.Attachments {
@@ -67,7 +67,7 @@ func (r *realFixture) wantDefaults(v4, v6 string) {
 		}
 		res, err := results.Parse(a.Result, a.Conf.CNIVersion)
 		if err != nil {
-			r.t.Fatal(err)
+			f.t.Fatal(err)
 		}
 		for _, e := range netstatus.Entries(a.Attachment, res, nil) {
 			for _, gw := range e.Gateway {
@@ -79,10 +79,10 @@ func (r *realFixture) wantDefaults(v4, v6 string) {
 		}
 	}
 	if four, six := strings.Join(got[false], ","), strings.Join(got[true], ","); four != v4 || six != v6 {
-		r.t.Errorf("results list %q and %q, want %q and %q", four, six, v4, v6)
+		f.t.Errorf("results list %q and %q, want %q and %q", four, six, v4, v6)
 	}
-	if r.ok("CHECK"); r.t.Failed() {
-		r.t.FailNow()
+	if f.ok("CHECK"); f.t.Failed() {
+		f.t.FailNow()
 	}
 }
 
@@ -117,36 +117,36 @@ func TestPlugDefaultRoutes(t *testing.T) {
 		"a family each":                     {{asks2then36, 0, "10.2.0.1 two", "fd03::1 three"}, {asks2, 0, "10.2.0.1 two", eth6}, {"", 0, eth4, eth6}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, a := newRouted(t, steps[0].asked)
-			r.wantDefaults(steps[0].v4, steps[0].v6)
+			f, a := newRouted(t, steps[0].asked)
+			f.wantDefaults(steps[0].v4, steps[0].v6)
 			for _, s := range steps[1:] {
-				r.hotPlug(a, s.asked, s.failed)
-				r.wantDefaults(s.v4, s.v6)
+				f.hotPlug(a, s.asked, s.failed)
+				f.wantDefaults(s.v4, s.v6)
 			}
-			r.ok("DEL")
-			r.wantGone()
+			f.ok("DEL")
+			f.wantGone()
 		})
 	}
 }
 
 // Restored routes keep their metric and MTU.
 func TestPlugPutsRoutesBackExactly(t *testing.T) {
-	r, a := newRouted(t, "")
-	before, err := r.ns.SaveDefaultRoutes(kernel.IPv4)
+	f, a := newRouted(t, "")
+	before, err := f.ns.SaveDefaultRoutes(kernel.IPv4)
 	if err != nil {
 		t.Fatal(err)
 	}
 	before[0].Metric, before[0].MTU = 77, 1300
-	if err := r.ns.RestoreDefaultRoutes(kernel.IPv4, before, "eth1"); err != nil {
+	if err := f.ns.RestoreDefaultRoutes(kernel.IPv4, before, "eth1"); err != nil {
 		t.Fatal(err)
 	}
-	want, err := r.ns.DefaultRoutes(kernel.IPv4)
+	want, err := f.ns.DefaultRoutes(kernel.IPv4)
 	if err != nil || len(want) != 2 {
 		t.Fatal(want, err)
 	}
-	r.hotPlug(a, asks2, 0)
-	r.hotPlug(a, "", 0)
-	got, err := r.ns.SaveDefaultRoutes(kernel.IPv4)
+	f.hotPlug(a, asks2, 0)
+	f.hotPlug(a, "", 0)
+	got, err := f.ns.SaveDefaultRoutes(kernel.IPv4)
 	if err != nil || len(got) != 2 || got[1].Metric != 77 || got[1].MTU != 1300 {
 		t.Errorf("%+v, %v: want %v", got, err, want)
 	}
@@ -154,10 +154,10 @@ func TestPlugPutsRoutesBackExactly(t *testing.T) {
 
 // For an older record without saved routes, the primary network's gateway is restored.
 func TestPlugOfAnOlderRecord(t *testing.T) {
-	r, a := newRouted(t, asks2both)
-	r.keepLines(func(line string) bool { return !strings.Contains(line, `"phase":"displacing"`) })
-	r.hotPlug(a, "", 0)
-	r.wantDefaults(eth4, eth6)
+	f, a := newRouted(t, asks2both)
+	f.keepLines(func(line string) bool { return !strings.Contains(line, `"phase":"displacing"`) })
+	f.hotPlug(a, "", 0)
+	f.wantDefaults(eth4, eth6)
 }
 
 // keepLines filters the record's lines.
@@ -189,14 +189,14 @@ func TestPlugWithRoutesIsKilled(t *testing.T) {
 			thens := []struct{ asked, v4, v6 string }{{"", eth4, eth6}, {asks3, "10.3.0.1 three", eth6}, {asks2both, "10.2.0.1 two", "fd02::1 two"}}
 			tried := 0
 			for more := true; more; tried += stride(2) {
-				r, a := newRouted(t, from.before)
-				r.hotPlug(a, from.after, 0)
-				more = r.truncateAfter(from.acts, tried)
+				f, a := newRouted(t, from.before)
+				f.hotPlug(a, from.after, 0)
+				more = f.truncateAfter(from.acts, tried)
 				then := thens[(tried+len(name))%len(thens)]
-				r.hotPlug(a, then.asked, 0)
-				r.wantDefaults(then.v4, then.v6)
-				r.ok("DEL")
-				r.wantGone()
+				f.hotPlug(a, then.asked, 0)
+				f.wantDefaults(then.v4, then.v6)
+				f.ok("DEL")
+				f.wantGone()
 			}
 			if tried < 3 {
 				t.Errorf("%d places to be killed at", tried)
@@ -225,9 +225,9 @@ func (f *fixture) truncateAfter(text string, lines int) (lost bool) {
 
 // Replaced routes are recorded before the attachment is marked done.
 func TestDisplacedIsRecorded(t *testing.T) {
-	r, a := newRouted(t, "")
-	r.hotPlug(a, asks2, 0)
-	b, err := os.ReadFile(r.record())
+	f, a := newRouted(t, "")
+	f.hotPlug(a, asks2, 0)
+	b, err := os.ReadFile(f.record())
 	if err != nil {
 		t.Fatal(err)
 	}

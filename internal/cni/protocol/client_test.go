@@ -195,7 +195,7 @@ func TestPlanErrors(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			client := dial(t, c.peer)
 			p, err := client.Plan(t.Context(), testRequest, func(plan.Need) plan.File { return plan.File{} })
-			f, ok := errors.AsType[*cnierr.Error](err)
+			e, ok := errors.AsType[*cnierr.Error](err)
 			if !ok || p != nil {
 				t.Fatalf("plan %+v, error %v; want a CNI error", p, err)
 			}
@@ -203,8 +203,8 @@ func TestPlanErrors(t *testing.T) {
 			if !whole {
 				want = client.name + want
 			}
-			if f.Code != c.code || f.Error() != want {
-				t.Errorf("code %d %q\nwant %d %q", f.Code, f.Error(), c.code, want)
+			if e.Code != c.code || e.Error() != want {
+				t.Errorf("code %d %q\nwant %d %q", e.Code, e.Error(), c.code, want)
 			}
 		})
 	}
@@ -241,11 +241,11 @@ func TestPlanHoldsItsDeadline(t *testing.T) {
 				}
 				defer cancel()
 				_, err := client.Plan(ctx, c.req, noFile(t))
-				f, ok := errors.AsType[*cnierr.Error](err)
-				if name == "trickling header" && ok && f.Code == cnierr.Internal {
+				e, ok := errors.AsType[*cnierr.Error](err)
+				if name == "trickling header" && ok && e.Code == cnierr.Internal {
 					return // four zero bytes form an empty, invalid frame
 				}
-				if !ok || f.Code != cnierr.TryLater || !strings.HasSuffix(f.Error(), ": timed out waiting for a response") {
+				if !ok || e.Code != cnierr.TryLater || !strings.HasSuffix(e.Error(), ": timed out waiting for a response") {
 					t.Errorf("error %v", err)
 				}
 			})
@@ -256,7 +256,7 @@ func TestPlanHoldsItsDeadline(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		_, err := client.Plan(ctx, testRequest, noFile(t))
-		if f, ok := errors.AsType[*cnierr.Error](err); !ok || f.Code != cnierr.TryLater || !errors.Is(err, context.Canceled) {
+		if e, ok := errors.AsType[*cnierr.Error](err); !ok || e.Code != cnierr.TryLater || !errors.Is(err, context.Canceled) {
 			t.Errorf("error %v", err)
 		}
 	})
@@ -267,7 +267,7 @@ func TestPlanRejectsUnsendableRequest(t *testing.T) {
 	req := testRequest
 	req.Conf = make([]byte, MaxMessage/4*3) // base64 grows it by a third
 	_, err := client.Plan(t.Context(), req, noFile(t))
-	if f, ok := errors.AsType[*cnierr.Error](err); !ok || f.Code != cnierr.Config || !errors.Is(err, ErrTooLarge) {
+	if e, ok := errors.AsType[*cnierr.Error](err); !ok || e.Code != cnierr.Config || !errors.Is(err, ErrTooLarge) {
 		t.Errorf("error %v, want code 7", err)
 	}
 }
@@ -291,10 +291,10 @@ func TestDialErrors(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := Dial(t.Context(), c.socket)
-			f, ok := errors.AsType[*cnierr.Error](err)
+			e, ok := errors.AsType[*cnierr.Error](err)
 			require.True(t, ok, "got the error %v", err)
-			assert.Equal(t, cnierr.TryLater, f.Code)
-			assert.Equal(t, "planner at "+c.socket+": connect: "+c.cause.Error(), f.Error())
+			assert.Equal(t, cnierr.TryLater, e.Code)
+			assert.Equal(t, "planner at "+c.socket+": connect: "+c.cause.Error(), e.Error())
 			assert.ErrorIs(t, err, c.cause)
 		})
 	}

@@ -69,8 +69,8 @@ func TestHandover(t *testing.T) {
 		}
 		wants = false
 	}
-	if f, ok := errors.AsType[*cnierr.Error](c.Handover(t.Context(), HandoverRequest{})); !ok || f.Code != 11 || f.Error() != "device d: no" {
-		t.Errorf("error %v", f)
+	if e, ok := errors.AsType[*cnierr.Error](c.Handover(t.Context(), HandoverRequest{})); !ok || e.Code != 11 || e.Error() != "device d: no" {
+		t.Errorf("error %v", e)
 	}
 	c.Close()
 }

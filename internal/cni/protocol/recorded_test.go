@@ -205,7 +205,7 @@ func TestRecordedError(t *testing.T) {
 	_, err := c.Plan(t.Context(), recordedRequest(), noFile(t))
 	want := "pod shop/gone: is not known yet: no manifest holds it; " +
 		"file /etc/weft/manifests/web.yaml:24: document is no YAML and is skipped: did not find expected node content"
-	if f, ok := errors.AsType[*cnierr.Error](err); !ok || f.Code != cnierr.TryLater || f.Error() != want {
+	if e, ok := errors.AsType[*cnierr.Error](err); !ok || e.Code != cnierr.TryLater || e.Error() != want {
 		t.Errorf("error %v", err)
 	}
 }

@@ -106,8 +106,8 @@ func TestReport(t *testing.T) {
 	if err := c.Report(ctx, ReportRequest{PodName: "web"}); err != nil {
 		t.Error(err)
 	}
-	if f, ok := errors.AsType[*cnierr.Error](c.Report(ctx, ReportRequest{Error: &Error{}})); !ok || f.Code != 7 || f.Error() != "no" {
-		t.Errorf("error %v", f)
+	if e, ok := errors.AsType[*cnierr.Error](c.Report(ctx, ReportRequest{Error: &Error{}})); !ok || e.Code != 7 || e.Error() != "no" {
+		t.Errorf("error %v", e)
 	}
 	c.Close()
 	if len(seen) != 4 || seen[0].TimeoutMS != 0 || seen[2].Report.PodName != "web" {
@@ -135,9 +135,9 @@ func TestReportErrors(t *testing.T) {
 					_ = Write(conn, json.RawMessage(c.answer))
 				}
 			})
-			f, ok := errors.AsType[*cnierr.Error](cl.Report(t.Context(), ReportRequest{}))
-			if !ok || f.Code != cnierr.Internal || f.Error() != cl.name+c.text {
-				t.Errorf("error %v, want %s", f, c.text)
+			e, ok := errors.AsType[*cnierr.Error](cl.Report(t.Context(), ReportRequest{}))
+			if !ok || e.Code != cnierr.Internal || e.Error() != cl.name+c.text {
+				t.Errorf("error %v, want %s", e, c.text)
 			}
 		})
 	}
@@ -148,7 +148,7 @@ func TestReportErrors(t *testing.T) {
 		}
 	})
 	_, err := cl.Plan(t.Context(), testRequest, noFile(t))
-	if f, ok := errors.AsType[*cnierr.Error](err); !ok || f.Text != "invalid response: expected exactly one of plan, need and error" {
+	if e, ok := errors.AsType[*cnierr.Error](err); !ok || e.Text != "invalid response: expected exactly one of plan, need and error" {
 		t.Errorf("error %v", err)
 	}
 }

@@ -146,15 +146,15 @@ func TestSpawnErrors(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			client := spawn(t.Context(), t, name, nil)
 			_, err := client.Plan(t.Context(), testRequest, oneFile)
-			f, ok := errors.AsType[*cnierr.Error](err)
-			if !ok || f.Code != c.code || f.Error() != client.name+c.text {
+			e, ok := errors.AsType[*cnierr.Error](err)
+			if !ok || e.Code != c.code || e.Error() != client.name+c.text {
 				t.Errorf("error %v\nwant %s%s", err, client.name, c.text)
 			}
 		})
 	}
 	for name, path := range map[string]string{"missing": filepath.Join(t.TempDir(), "none"), "a directory": t.TempDir()} {
 		_, err := Spawn(t.Context(), path, nil)
-		if f, ok := errors.AsType[*cnierr.Error](err); !ok || f.Code != cnierr.TryLater || !strings.HasPrefix(f.Error(), "planner "+path+": start: ") {
+		if e, ok := errors.AsType[*cnierr.Error](err); !ok || e.Code != cnierr.TryLater || !strings.HasPrefix(e.Error(), "planner "+path+": start: ") {
 			t.Errorf("%s: error %v", name, err)
 		}
 	}
@@ -164,7 +164,7 @@ func TestSpawnedPlannerIsKilledFromOutside(t *testing.T) {
 	c := spawn(t.Context(), t, "sleeps", nil)
 	time.AfterFunc(20*time.Millisecond, func() { _ = syscall.Kill(c.proc.child.PID, syscall.SIGKILL) })
 	_, err := c.Plan(t.Context(), testRequest, oneFile)
-	if f, ok := errors.AsType[*cnierr.Error](err); !ok || f.Code != cnierr.TryLater || !strings.HasSuffix(f.Error(), ": exited without a response (signal: killed)") {
+	if e, ok := errors.AsType[*cnierr.Error](err); !ok || e.Code != cnierr.TryLater || !strings.HasSuffix(e.Error(), ": exited without a response (signal: killed)") {
 		t.Errorf("error %v", err)
 	}
 }
@@ -194,7 +194,7 @@ func TestSlowPlannerDiesWithItsChildren(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := fmt.Sprintf("%s: timed out waiting for a response: %d %d", c.name, leader, child)
-	if f, ok := errors.AsType[*cnierr.Error](err); !ok || f.Code != cnierr.TryLater || f.Error() != want {
+	if e, ok := errors.AsType[*cnierr.Error](err); !ok || e.Code != cnierr.TryLater || e.Error() != want {
 		t.Errorf("error %v\nwant %s", err, want)
 	}
 	cancel()

@@ -50,9 +50,9 @@ func must(t testing.TB, err error) {
 
 func open(t testing.TB, limit int) *Pool {
 	t.Helper()
-	l, err := Open(filepath.Join(t.TempDir(), "state"), limit)
+	p, err := Open(filepath.Join(t.TempDir(), "state"), limit)
 	must(t, err)
-	return l
+	return p
 }
 
 // soon returns a context for a Take that is expected to time out.
@@ -63,17 +63,17 @@ func soon(t *testing.T) context.Context {
 	return ctx
 }
 
-func take(t *testing.T, l *Pool, urgent bool) *os.File {
+func take(t *testing.T, p *Pool, urgent bool) *os.File {
 	t.Helper()
-	f, err := l.Take(t.Context(), urgent)
+	f, err := p.Take(t.Context(), urgent)
 	must(t, err)
 	t.Cleanup(func() { _ = f.Close() }) // most were closed in the test
 	return f
 }
 
-func wantBusy(t *testing.T, l *Pool, urgent bool) {
+func wantBusy(t *testing.T, p *Pool, urgent bool) {
 	t.Helper()
-	if _, err := l.Take(soon(t), urgent); !errors.Is(err, ErrBusy) || !errors.Is(err, context.DeadlineExceeded) {
+	if _, err := p.Take(soon(t), urgent); !errors.Is(err, ErrBusy) || !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("urgent %t: got %v", urgent, err)
 	}
 }
@@ -84,23 +84,23 @@ func TestLimits(t *testing.T) {
 		{1, 1, 0}, {2, 2, 1}, {3, 3, 1}, {4, 4, 1}, {8, 8, 2}, {11, 11, 2}, {0, cpus, cpus / 4},
 	} {
 		t.Run(fmt.Sprint(tt.limit), func(t *testing.T) {
-			l := open(t, tt.limit)
+			p := open(t, tt.limit)
 			var general []*os.File
 			for range tt.slots - tt.kept {
-				general = append(general, take(t, l, false))
+				general = append(general, take(t, p, false))
 			}
-			wantBusy(t, l, false)
+			wantBusy(t, p, false)
 			for range tt.kept {
-				take(t, l, true)
+				take(t, p, true)
 			}
-			wantBusy(t, l, true)
+			wantBusy(t, p, true)
 			// Both kinds of call can take an unreserved slot.
 			must(t, general[0].Close())
-			again := take(t, l, true)
-			wantBusy(t, l, false)
+			again := take(t, p, true)
+			wantBusy(t, p, false)
 			must(t, again.Close())
-			take(t, l, false)
-			wantBusy(t, l, true)
+			take(t, p, false)
+			wantBusy(t, p, true)
 		})
 	}
 	if _, err := Open(t.TempDir(), -1); err == nil {
@@ -110,33 +110,33 @@ func TestLimits(t *testing.T) {
 
 // Urgent calls use the reserved slots first.
 func TestUrgentTakesItsShareFirst(t *testing.T) {
-	l := open(t, 8)
+	p := open(t, 8)
 	for range 2 {
-		take(t, l, true)
+		take(t, p, true)
 	}
 	for range 6 {
-		take(t, l, false)
+		take(t, p, false)
 	}
-	wantBusy(t, l, false)
+	wantBusy(t, p, false)
 }
 
 // The queued calls never get a slot, so an urgent call behind them would hang.
 func TestUrgentNeverWaitsBehindOthers(t *testing.T) {
-	l := open(t, 4)
+	p := open(t, 4)
 	for range 3 {
-		take(t, l, false)
+		take(t, p, false)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	for range 20 {
 		wg.Go(func() {
-			if _, err := l.Take(ctx, false); !errors.Is(err, ErrBusy) {
+			if _, err := p.Take(ctx, false); !errors.Is(err, ErrBusy) {
 				t.Errorf("a waiter got %v", err)
 			}
 		})
 	}
 	for range 10 {
-		f, err := l.Take(t.Context(), true)
+		f, err := p.Take(t.Context(), true)
 		must(t, err)
 		must(t, f.Close())
 	}
@@ -147,14 +147,14 @@ func TestUrgentNeverWaitsBehindOthers(t *testing.T) {
 // With more calls than slots, the limit holds and every call runs.
 func TestEachGetsItsTurn(t *testing.T) {
 	const limit, calls, rounds = 8, 60, 3
-	l := open(t, limit)
+	p := open(t, limit)
 	var running, most, urgentDone, done atomic.Int32
 	var wg sync.WaitGroup
 	for i := range calls {
 		urgent := i%10 == 0
 		wg.Go(func() {
 			for range rounds {
-				f, err := l.Take(t.Context(), urgent)
+				f, err := p.Take(t.Context(), urgent)
 				if err != nil {
 					t.Error(err)
 					return
@@ -189,24 +189,24 @@ func TestEachGetsItsTurn(t *testing.T) {
 
 // The holder of the gate gets the next slot.
 func TestHeadOfQueueIsNotOvertaken(t *testing.T) {
-	l := open(t, 2)
-	held := take(t, l, false)
+	p := open(t, 2)
+	held := take(t, p, false)
 	got := make(chan *os.File, 1)
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		f, err := l.Take(t.Context(), false)
+		f, err := p.Take(t.Context(), false)
 		if err != nil {
 			t.Error(err)
 		}
 		got <- f
 	})
 	eventually.True(t, "the waiter to hold the gate", func() bool {
-		taken, err := l.taken("gate")
+		taken, err := p.taken("gate")
 		return err == nil && taken
 	})
 	must(t, held.Close())
 	for range 20 {
-		if f, err := l.Take(soon(t), false); err == nil {
+		if f, err := p.Take(soon(t), false); err == nil {
 			must(t, f.Close())
 			t.Fatal("a later call overtook it")
 		}
@@ -216,13 +216,13 @@ func TestHeadOfQueueIsNotOvertaken(t *testing.T) {
 	}
 	wg.Wait()
 	must(t, (<-got).Close())
-	must(t, take(t, l, false).Close())
+	must(t, take(t, p, false).Close())
 }
 
 // waiters counts the calls that /proc/locks lists as blocked on a file.
-func waiters(t *testing.T, l *Pool, name string) int {
+func waiters(t *testing.T, p *Pool, name string) int {
 	t.Helper()
-	info, err := os.Stat(filepath.Join(l.dir, name))
+	info, err := os.Stat(filepath.Join(p.dir, name))
 	must(t, err)
 	locks, err := os.ReadFile("/proc/locks")
 	must(t, err)
@@ -239,33 +239,33 @@ func waiters(t *testing.T, l *Pool, name string) int {
 // Queued calls sleep in the kernel, and cancelled ones release the gate.
 func TestWaitersSleep(t *testing.T) {
 	const calls = 20
-	l := open(t, 2)
-	held := take(t, l, false)
+	p := open(t, 2)
+	held := take(t, p, false)
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	for range calls {
 		wg.Go(func() {
-			if _, err := l.Take(ctx, false); !errors.Is(err, ErrBusy) {
+			if _, err := p.Take(ctx, false); !errors.Is(err, ErrBusy) {
 				t.Errorf("a waiter got %v", err)
 			}
 		})
 	}
-	eventually.True(t, "the calls to block in flock", func() bool { return waiters(t, l, "gate") == calls-1 })
-	wantBusy(t, l, false)
+	eventually.True(t, "the calls to block in flock", func() bool { return waiters(t, p, "gate") == calls-1 })
+	wantBusy(t, p, false)
 	cancel()
 	wg.Wait()
 	must(t, held.Close())
 	for range 3 {
-		must(t, take(t, l, false).Close())
+		must(t, take(t, p, false).Close())
 	}
 }
 
 func helperTake(state string) error {
-	l, err := Open(state, 2)
+	p, err := Open(state, 2)
 	if err != nil {
 		return err
 	}
-	f, err := l.Take(context.Background(), false)
+	f, err := p.Take(context.Background(), false)
 	if err != nil {
 		return err
 	}
@@ -293,35 +293,35 @@ func TestDelegateKeepsTheSlot(t *testing.T) {
 	if _, err := fmt.Sscan(line, &delegate); err != nil {
 		t.Fatalf("helper printed %q", line)
 	}
-	l, err := Open(state, 2)
+	p, err := Open(state, 2)
 	must(t, err)
-	wantBusy(t, l, false)
+	wantBusy(t, p, false)
 	must(t, cmd.Process.Kill())
 	_ = cmd.Wait() // it was killed
-	wantBusy(t, l, false)
+	wantBusy(t, p, false)
 	must(t, syscall.Kill(delegate, syscall.SIGKILL))
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	f, err := l.Take(ctx, false)
+	f, err := p.Take(ctx, false)
 	must(t, err)
 	must(t, f.Close())
 }
 
 func TestDeadlineBeforeSlot(t *testing.T) {
-	l := open(t, 2)
+	p := open(t, 2)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	// A free slot is returned even after the deadline.
-	f, err := l.Take(ctx, true)
+	f, err := p.Take(ctx, true)
 	must(t, err)
 	must(t, f.Close())
 }
 
 // BenchmarkTake measures the uncontended case.
 func BenchmarkTake(b *testing.B) {
-	l := open(b, 8)
+	p := open(b, 8)
 	for b.Loop() {
-		f, err := l.Take(b.Context(), false)
+		f, err := p.Take(b.Context(), false)
 		must(b, err)
 		must(b, f.Close())
 	}
@@ -329,10 +329,10 @@ func BenchmarkTake(b *testing.B) {
 
 // Calls start at different slots, but even a huge limit creates only a few lock files.
 func TestCallsSpreadOverFewSlots(t *testing.T) {
-	l := open(t, 1<<30)
+	p := open(t, 1<<30)
 	used := map[string]bool{}
 	for range 1000 {
-		f, err := l.Take(t.Context(), false)
+		f, err := p.Take(t.Context(), false)
 		must(t, err)
 		used[f.Name()] = true
 		Release(f)

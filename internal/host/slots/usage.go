@@ -32,9 +32,9 @@ type Usage struct {
 // ReadUsage returns the current usage without creating files. It briefly takes shared locks, which can
 // delay a call by one polling interval.
 func ReadUsage(stateDir string, limit int) (Usage, error) {
-	l := newPool(filepath.Join(stateDir, statedir.Slots), limit)
-	u := Usage{Limit: l.limit, Kept: l.kept}
-	entries, err := os.ReadDir(l.dir)
+	p := newPool(filepath.Join(stateDir, statedir.Slots), limit)
+	u := Usage{Limit: p.limit, Kept: p.kept}
+	entries, err := os.ReadDir(p.dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return u, nil
@@ -44,7 +44,7 @@ func ReadUsage(stateDir string, limit int) (Usage, error) {
 
 	var errs []error
 	for _, e := range entries {
-		taken, err := l.taken(e.Name())
+		taken, err := p.taken(e.Name())
 		if err != nil {
 			errs = append(errs, fmt.Errorf("read slot usage: %w", err))
 		}
@@ -56,9 +56,9 @@ func ReadUsage(stateDir string, limit int) (Usage, error) {
 		}
 		switch e.Name() {
 		case "gate":
-			u.Waiting = 1 + l.waiters(e.Name())
+			u.Waiting = 1 + p.waiters(e.Name())
 		case "gate-urgent":
-			u.WaitingUrgent = 1 + l.waiters(e.Name())
+			u.WaitingUrgent = 1 + p.waiters(e.Name())
 		}
 	}
 	return u, errors.Join(errs...)

@@ -28,11 +28,11 @@ func TestLook(t *testing.T) {
 	if _, err := os.Stat(state); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("Look created the directory: %v", err)
 	}
-	l, err := Open(state, 4)
+	p, err := Open(state, 4)
 	must(t, err)
 	var slots []*os.File
 	for range 3 { // all unreserved slots
-		slot, err := l.Take(t.Context(), false)
+		slot, err := p.Take(t.Context(), false)
 		must(t, err)
 		slots = append(slots, slot)
 	}
@@ -45,14 +45,14 @@ func TestLook(t *testing.T) {
 	var waiters sync.WaitGroup
 	for range 2 {
 		waiters.Go(func() {
-			if slot, err := l.Take(ctx, false); !errors.Is(err, ErrBusy) {
+			if slot, err := p.Take(ctx, false); !errors.Is(err, ErrBusy) {
 				t.Errorf("Take() = %v, %v; want ErrBusy", slot, err)
 			}
 		})
 	}
 	eventually.True(t, "two waiting calls", func() bool { return look() == Usage{Limit: 4, Kept: 1, InUse: 3, Waiting: 2} })
 	// ReadUsage leaves no lock behind.
-	urgent, err := l.Take(t.Context(), true)
+	urgent, err := p.Take(t.Context(), true)
 	must(t, err)
 	if u := look(); u.InUse != 4 {
 		t.Errorf("with another urgent call: %+v", u)

@@ -87,7 +87,7 @@ func (unclosable) Close() error { return nil }
 // All resources are released when a pod ends. Each kind of leak is injected once, to show that the
 // check detects it.
 func TestPodResourcesAreReleased(t *testing.T) {
-	g := newRig(t, 1)
+	f := newRig(t, 1)
 	var undo []func() // releases the injected leaks
 	for name, c := range map[string]struct {
 		dialled func(*testing.T, net.Conn) net.Conn
@@ -128,13 +128,13 @@ func TestPodResourcesAreReleased(t *testing.T) {
 			want: []string{"descriptor", "goroutine", "memory"}, // the reader is still blocked
 		},
 		"memory": {
-			watched: func(w *trackedVM) { undo = append(undo, func() { w.stop() }) },
+			watched: func(vm *trackedVM) { undo = append(undo, func() { vm.stop() }) },
 			want:    []string{"memory"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			g.noPods.Store(true)
-			r, stop := g.start(t, Publish, func(r *Reporter) {
+			f.noPods.Store(true)
+			r, stop := f.start(t, Publish, func(r *Reporter) {
 				if c.dialled != nil {
 					r.dial = leaking(r.dial, func(conn net.Conn) net.Conn { return c.dialled(t, conn) })
 				}
@@ -148,15 +148,15 @@ func TestPodResourcesAreReleased(t *testing.T) {
 			}()
 			eventually.True(t, "the machine is known", func() bool { return len(r.VMIs()) == 1 })
 			before := openResources(t)
-			g.noPods.Store(false)
+			f.noPods.Store(false)
 			r.PodChanged(vmName(0))
-			g.readSince(t, r, time.Time{})
-			g.settled(t, r)
+			f.readSince(t, r, time.Time{})
+			f.settled(t, r)
 			w := r.weakVM(c.watched)
 			if d := cmp.Diff([]string{"descriptor", "goroutine", "memory"}, before.leaked(t, w)); d != "" {
 				t.Error("held while the pod is there (-want +got):\n", d)
 			}
-			g.noPods.Store(true)
+			f.noPods.Store(true)
 			r.PodChanged(vmName(0))
 			eventually.True(t, "the watcher to stop", func() bool { _, _, all := r.Counts(); return all == 0 })
 			var got []string
@@ -177,11 +177,11 @@ func TestPodResourcesAreReleased(t *testing.T) {
 func (r *Reporter) weakVM(plant func(*trackedVM)) weak.Pointer[trackedVM] {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	w := r.vms["ns/"+vmName(0)]
+	vm := r.vms["ns/"+vmName(0)]
 	if plant != nil {
-		plant(w)
+		plant(vm)
 	}
-	return weak.Make(w)
+	return weak.Make(vm)
 }
 
 // leaking wraps each dialed connection with change.

@@ -74,11 +74,11 @@ func serveLibvirts(text string) error {
 	}
 	for i := range n {
 		name := "ns_" + vmName(i)
-		f := libvirttest.New(name)
+		libvirt := libvirttest.New(name)
 		// Pad the XML to the size of a real launcher's.
-		f.XML = strings.Replace(f.XML, "<devices>", "<metadata>"+strings.Repeat("<kubevirt/>", 800)+"</metadata><devices>", 1)
+		libvirt.XML = strings.Replace(libvirt.XML, "<devices>", "<metadata>"+strings.Repeat("<kubevirt/>", 800)+"</metadata><devices>", 1)
 		if os.Getenv(trunkVariable) != "" {
-			f.AddNIC("fe80::2")
+			libvirt.AddNIC("fe80::2")
 		}
 		l, err := net.Listen("unix", filepath.Join(dir, vmName(i)))
 		if err != nil {
@@ -90,7 +90,7 @@ func serveLibvirts(text string) error {
 				if err != nil {
 					return
 				}
-				go f.Serve(c)
+				go libvirt.Serve(c)
 			}
 		}()
 	}
@@ -158,19 +158,19 @@ func newRig(tb testing.TB, n int) *rig {
 	if line, err := bufio.NewReader(out).ReadString('\n'); line != "ready\n" {
 		tb.Fatalf("libvirt states are %q, %v", line, err)
 	}
-	r := &rig{api: kubetest.New(tb), dir: dir, n: n}
+	f := &rig{api: kubetest.New(tb), dir: dir, n: n}
 	for i := range n {
-		r.applyVMI(i, "bridge", "")
+		f.applyVMI(i, "bridge", "")
 	}
-	return r
+	return f
 }
 
 // applyVMI creates or replaces VMI i with the given binding and status.interfaces, which may be empty.
-func (ri *rig) applyVMI(i int, binding, interfaces string) {
+func (f *rig) applyVMI(i int, binding, interfaces string) {
 	if interfaces != "" {
 		interfaces = ", interfaces: " + interfaces
 	}
-	ri.api.Apply(fmt.Sprintf(`
+	f.api.Apply(fmt.Sprintf(`
 apiVersion: kubevirt.io/v1
 kind: VirtualMachineInstance
 metadata: {namespace: ns, name: %[1]s, uid: uid-%[1]s, labels: {kubevirt.io/nodeName: here}}
@@ -182,28 +182,28 @@ status: {phase: Running, activePods: {%[1]s: here}%[3]s}
 }
 
 // start runs a reporter until stop is called.
-func (ri *rig) start(tb testing.TB, mode Mode, changes ...func(*Reporter)) (r *Reporter, stop func()) {
+func (f *rig) start(tb testing.TB, mode Mode, changes ...func(*Reporter)) (r *Reporter, stop func()) {
 	tb.Helper()
-	api, err := client.New(&rest.Config{Host: ri.api.URL()})
+	api, err := client.New(&rest.Config{Host: f.api.URL()})
 	if err != nil {
 		tb.Fatal(err)
 	}
 	r = New(Config{
 		Node: "here", API: api, Mode: mode, Cache: podcache.New(tb.TempDir()),
 		Pods: func(uid string) (Pod, bool) {
-			return Pod{Namespace: "ns", Name: "virt-launcher-" + uid, UID: uid}, !ri.noPods.Load()
+			return Pod{Namespace: "ns", Name: "virt-launcher-" + uid, UID: uid}, !f.noPods.Load()
 		},
 		Times:   source.Times{Limit: 5 * time.Minute, Agent: 5 * time.Minute}, // never time out under CPU load
-		Log:     slog.New(slog.NewTextHandler(&ri.log, nil)),
+		Log:     slog.New(slog.NewTextHandler(&f.log, nil)),
 		Written: func(error) {},
 		Event: func(about corev1.ObjectReference, _, reason, message string) {
-			fmt.Fprintln(&ri.events, about.UID, reason, message)
+			fmt.Fprintln(&f.events, about.UID, reason, message)
 		},
 	})
 	r.dial = func(pod string) func(context.Context) (net.Conn, error) {
 		return func(ctx context.Context) (net.Conn, error) {
 			var d net.Dialer
-			return d.DialContext(ctx, "unix", filepath.Join(ri.dir, pod))
+			return d.DialContext(ctx, "unix", filepath.Join(f.dir, pod))
 		}
 	}
 	for _, change := range changes {
@@ -222,30 +222,30 @@ func (ri *rig) start(tb testing.TB, mode Mode, changes ...func(*Reporter)) (r *R
 }
 
 // readSince waits until every guest agent has replied after at and the queue is empty.
-func (ri *rig) readSince(tb testing.TB, r *Reporter, at time.Time) {
+func (f *rig) readSince(tb testing.TB, r *Reporter, at time.Time) {
 	tb.Helper()
 	eventually.True(tb, "every guest agent to reply", func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		n := 0
-		for _, w := range r.vms {
-			if w.snapshot.GuestAt.After(at) {
+		for _, vm := range r.vms {
+			if vm.snapshot.GuestAt.After(at) {
 				n++
 			}
 		}
-		return n == ri.n && r.queue.Len() == 0
+		return n == f.n && r.queue.Len() == 0
 	})
 }
 
 // settled waits until every VMI's status, or its report, has the guest's address.
-func (ri *rig) settled(tb testing.TB, r *Reporter) {
+func (f *rig) settled(tb testing.TB, r *Reporter) {
 	tb.Helper()
 	want := "default=10.0.0.5"
 	if os.Getenv(trunkVariable) != "" {
 		want += ",data=fe80::2"
 	}
 	eventually.True(tb, "every address to be written", func() bool {
-		for i := range ri.n {
+		for i := range f.n {
 			if r.cfg.Mode == Report {
 				if cachedReport(r, i).Status.Addresses != want {
 					return false
@@ -255,15 +255,15 @@ func (ri *rig) settled(tb testing.TB, r *Reporter) {
 			}
 		}
 		differ, _, all := r.Counts()
-		return differ == 0 && all == ri.n
+		return differ == 0 && all == f.n
 	})
 }
 
-func (ri *rig) pokeAll(r *Reporter) {
+func (f *rig) pokeAll(r *Reporter) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, w := range r.vms {
-		w.watcher.Poke()
+	for _, vm := range r.vms {
+		vm.watcher.Poke()
 	}
 }
 
@@ -278,30 +278,30 @@ func heap() int64 {
 	return int64(s.HeapAlloc + s.StackInuse)
 }
 
-func (ri *rig) writes() int {
-	return ri.api.Count("patch", "") + ri.api.Count("create", "") + ri.api.Count("update", "") + ri.api.Count("delete", "")
+func (f *rig) writes() int {
+	return f.api.Count("patch", "") + f.api.Count("create", "") + f.api.Count("update", "") + f.api.Count("delete", "")
 }
 
 // Neither polling nor an agent restart causes a write. BenchmarkSteady500 checks a full node.
 func TestIdleVMsCauseNoWrites(t *testing.T) {
 	for _, mode := range []Mode{Publish, Report} {
 		t.Run(string(mode), func(t *testing.T) {
-			g := newRig(t, 25)
-			r, stop := g.start(t, mode)
+			f := newRig(t, 25)
+			r, stop := f.start(t, mode)
 			defer func() { stop() }()
-			g.settled(t, r)
+			f.settled(t, r)
 			stop()
 
-			g.api.ResetRequests()
-			r, stop = g.start(t, mode)
-			g.readSince(t, r, time.Time{})
-			g.settled(t, r)
+			f.api.ResetRequests()
+			r, stop = f.start(t, mode)
+			f.readSince(t, r, time.Time{})
+			f.settled(t, r)
 			for range 2 {
 				now := time.Now()
-				g.pokeAll(r)
-				g.readSince(t, r, now)
+				f.pokeAll(r)
+				f.readSince(t, r, now)
 			}
-			if n := g.writes(); n != 0 {
+			if n := f.writes(); n != 0 {
 				t.Errorf("%d writes", n)
 			}
 		})
@@ -310,10 +310,10 @@ func TestIdleVMsCauseNoWrites(t *testing.T) {
 
 // A hung libvirt delays no other VM, and its own VMI keeps its status.
 func TestStuckMachine(t *testing.T) {
-	g := newRig(t, 3)
+	f := newRig(t, 3)
 	var asked atomic.Int32
-	g.applyVMI(1, "bridge", `[{name: default, ipAddress: 10.7.7.7, ipAddresses: [10.7.7.7]}]`)
-	r, stop := g.start(t, Publish, func(r *Reporter) {
+	f.applyVMI(1, "bridge", `[{name: default, ipAddress: 10.7.7.7, ipAddresses: [10.7.7.7]}]`)
+	r, stop := f.start(t, Publish, func(r *Reporter) {
 		usual := r.dial
 		r.dial = func(pod string) func(context.Context) (net.Conn, error) {
 			if pod != vmName(1) {
@@ -340,7 +340,7 @@ func TestStuckMachine(t *testing.T) {
 	})
 
 	now := time.Now()
-	g.pokeAll(r)
+	f.pokeAll(r)
 	eventually.True(t, "the others are read again", func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -357,20 +357,20 @@ func TestStuckMachine(t *testing.T) {
 
 // While only the guest agent hangs, domain changes are written and guest data is kept.
 func TestStuckAgent(t *testing.T) {
-	g := newRig(t, 2)
-	g.applyVMI(1, "bridge", `[{name: default, mac: "02:00:00:00:00:01", ipAddress: 10.7.7.7, ipAddresses: [10.7.7.7],
+	f := newRig(t, 2)
+	f.applyVMI(1, "bridge", `[{name: default, mac: "02:00:00:00:00:01", ipAddress: 10.7.7.7, ipAddresses: [10.7.7.7],
   interfaceName: ens3, infoSource: "domain, guest-agent", queueCount: 1, linkState: up}]`)
-	f := libvirttest.New("ns_" + vmName(1))
-	f.Mute, f.XML = true, strings.Replace(f.XML, "<alias", "<link state='down'/><alias", 1)
-	defer f.Drop()
+	libvirt := libvirttest.New("ns_" + vmName(1))
+	libvirt.Mute, libvirt.XML = true, strings.Replace(libvirt.XML, "<alias", "<link state='down'/><alias", 1)
+	defer libvirt.Drop()
 
-	r, stop := g.start(t, Publish, func(r *Reporter) {
+	r, stop := f.start(t, Publish, func(r *Reporter) {
 		usual := r.dial
 		r.dial = func(pod string) func(context.Context) (net.Conn, error) {
 			if pod != vmName(1) {
 				return usual(pod)
 			}
-			return func(context.Context) (net.Conn, error) { return f.Dial(), nil }
+			return func(context.Context) (net.Conn, error) { return libvirt.Dial(), nil }
 		}
 	})
 	defer stop()
@@ -393,9 +393,9 @@ func TestStuckAgent(t *testing.T) {
 
 // A VMI is watched as soon as its pod appears, and forgotten when it is deleted.
 func TestPodComesLater(t *testing.T) {
-	g := newRig(t, 1)
-	g.noPods.Store(true)
-	r, stop := g.start(t, Publish)
+	f := newRig(t, 1)
+	f.noPods.Store(true)
+	r, stop := f.start(t, Publish)
 	defer stop()
 	expected := func() int {
 		r.mu.Lock()
@@ -406,34 +406,34 @@ func TestPodComesLater(t *testing.T) {
 	if all := r.VMIs(); len(all) != 1 || !strings.Contains(all[0].Fault, "no running launcher pod") {
 		t.Errorf("got the VMIs %+v, want one that lacks a running launcher pod", all)
 	}
-	g.noPods.Store(false)
+	f.noPods.Store(false)
 	r.PodChanged(vmName(0))
-	g.settled(t, r)
-	g.noPods.Store(true)
+	f.settled(t, r)
+	f.noPods.Store(true)
 	r.PodChanged(vmName(0))
 	eventually.True(t, "the watcher to stop", func() bool {
 		_, _, all := r.Counts()
 		return all == 0 && expected() == 1
 	})
-	g.api.Delete("virtualmachineinstances", "ns", vmName(0))
+	f.api.Delete("virtualmachineinstances", "ns", vmName(0))
 	eventually.True(t, "the VMI to be forgotten", func() bool { return len(r.VMIs()) == 0 && expected() == 0 })
 }
 
 // Removing the CRD stops all watchers, and reinstalling it restarts them.
 func TestCRDRemoved(t *testing.T) {
-	g := newRig(t, 1)
-	r, stop := g.start(t, Publish, func(r *Reporter) { r.vmis.Timing.Poll = 10 * time.Millisecond })
+	f := newRig(t, 1)
+	r, stop := f.start(t, Publish, func(r *Reporter) { r.vmis.Timing.Poll = 10 * time.Millisecond })
 	defer stop()
-	g.settled(t, r)
-	g.api.Inject(kubetest.Fault{Verb: "list", Resource: "virtualmachineinstances", Status: http.StatusNotFound})
-	g.api.Inject(kubetest.Fault{Verb: "watch", Resource: "virtualmachineinstances", Status: http.StatusNotFound})
-	g.api.Compact()
+	f.settled(t, r)
+	f.api.Inject(kubetest.Fault{Verb: "list", Resource: "virtualmachineinstances", Status: http.StatusNotFound})
+	f.api.Inject(kubetest.Fault{Verb: "watch", Resource: "virtualmachineinstances", Status: http.StatusNotFound})
+	f.api.Compact()
 	eventually.True(t, "nothing is watched", func() bool {
 		_, _, all := r.Counts()
 		return all == 0 && len(r.VMIs()) == 0
 	})
-	g.api.Heal()
-	g.settled(t, r)
+	f.api.Heal()
+	f.settled(t, r)
 }
 
 // The patch applies to lists that do not round-trip through Go types, and preserves unknown fields.
@@ -445,15 +445,15 @@ func TestPatchOfAnyList(t *testing.T) {
 		"null":          {`null`, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			g := newRig(t, 1)
-			g.applyVMI(0, "bridge", c.before)
-			r, stop := g.start(t, Publish)
+			f := newRig(t, 1)
+			f.applyVMI(0, "bridge", c.before)
+			r, stop := f.start(t, Publish)
 			defer stop()
 			eventually.True(t, "the guest's address is written", func() bool {
 				vmi := r.get("ns/" + vmName(0))
 				return vmi != nil && len(vmi.Status.Interfaces) == 1 && vmi.Status.Interfaces[0].IP == "10.0.0.5"
 			})
-			status, _ := g.api.Object("virtualmachineinstances", "ns", vmName(0))["status"].(map[string]any)
+			status, _ := f.api.Object("virtualmachineinstances", "ns", vmName(0))["status"].(map[string]any)
 			list, _ := status["interfaces"].([]any)
 			entry, _ := list[0].(map[string]any)
 			if newer, _ := entry["newerField"].(string); newer != c.newer {
@@ -465,22 +465,22 @@ func TestPatchOfAnyList(t *testing.T) {
 
 // Observe mode counts differences and writes nothing.
 func TestObserve(t *testing.T) {
-	g := newRig(t, 3)
-	r, stop := g.start(t, Observe, noDelay)
+	f := newRig(t, 3)
+	r, stop := f.start(t, Observe, noDelay)
 	defer stop()
-	g.readSince(t, r, time.Time{})
+	f.readSince(t, r, time.Time{})
 	eventually.True(t, "all differ", func() bool {
 		differ, _, all := r.Counts()
 		return differ == 3 && all == 3
 	})
-	if n := g.writes() + g.events.count("\n"); n != 0 {
+	if n := f.writes() + f.events.count("\n"); n != 0 {
 		t.Errorf("%d writes and events", n)
 	}
-	for _, m := range r.VMIs() {
-		require.Len(t, m.Interfaces, 1)
-		assert.Equal(t, "eth0", m.Interfaces[0].InterfaceName)
-		assert.NotEmpty(t, m.Differs)
-		assert.Empty(t, m.Fault)
+	for _, vm := range r.VMIs() {
+		require.Len(t, vm.Interfaces, 1)
+		assert.Equal(t, "eth0", vm.Interfaces[0].InterfaceName)
+		assert.NotEmpty(t, vm.Differs)
+		assert.Empty(t, vm.Fault)
 	}
 	if _, err := r.Record(t.Context(), "ns", "vm1"); err != nil {
 		t.Error(err)
@@ -492,16 +492,16 @@ func TestObserve(t *testing.T) {
 
 func TestAnAddressInKubeVirtsStatusCausesAPoll(t *testing.T) {
 	t.Setenv(trunkVariable, "1")
-	g := newRig(t, 1)
-	r, stop := g.start(t, Report, func(r *Reporter) {
+	f := newRig(t, 1)
+	r, stop := f.start(t, Report, func(r *Reporter) {
 		r.cfg.Times.Fast = time.Hour
 		r.cfg.Times.Slow = time.Hour
 	})
 	defer stop()
-	g.readSince(t, r, time.Time{})
+	f.readSince(t, r, time.Time{})
 	before := time.Now()
-	g.applyVMI(0, "bridge", "[{name: default, ipAddresses: [10.0.0.5]}]")
-	g.readSince(t, r, before)
+	f.applyVMI(0, "bridge", "[{name: default, ipAddresses: [10.0.0.5]}]")
+	f.readSince(t, r, before)
 }
 
 // BenchmarkSteady500 polls 500 idle VMs, each with a trunk NIC. It reports CPU use at the default poll interval, memory
@@ -512,34 +512,34 @@ func BenchmarkSteady500(b *testing.B) {
 	const slow = 2 * time.Minute
 	b.Setenv(trunkVariable, "1")
 	idle := func(r *Reporter) { r.cfg.Times.Fast = slow } // the first minutes, with their faster polls, are over
-	g := newRig(b, n)
-	r, stop := g.start(b, Report, idle)
-	g.readSince(b, r, time.Time{})
-	g.settled(b, r)
+	f := newRig(b, n)
+	r, stop := f.start(b, Report, idle)
+	f.readSince(b, r, time.Time{})
+	f.settled(b, r)
 	stop()
-	g.api.ResetRequests()
+	f.api.ResetRequests()
 	before := heap()
-	r, stop = g.start(b, Report, idle)
+	r, stop = f.start(b, Report, idle)
 	defer func() { stop() }()
-	g.readSince(b, r, time.Time{})
-	g.settled(b, r)
+	f.readSince(b, r, time.Time{})
+	f.settled(b, r)
 	kept := (heap() - before) / n
 	used := cpu(b)
 	looks := 0
 	for b.Loop() {
 		now := time.Now()
-		g.pokeAll(r)
-		g.readSince(b, r, now)
+		f.pokeAll(r)
+		f.readSince(b, r, now)
 		looks++
 	}
 	each := (cpu(b) - used) / time.Duration(looks)
-	if n := g.writes(); n != 0 {
+	if n := f.writes(); n != 0 {
 		b.Errorf("%d writes for idle VMs", n)
 	}
 	b.ReportMetric(float64(each.Microseconds())/n, "cpu-us/machine")
 	b.ReportMetric(100*each.Seconds()/slow.Seconds(), "%core")
 	b.ReportMetric(float64(kept), "B/machine")
-	b.ReportMetric(float64(g.writes()), "writes")
+	b.ReportMetric(float64(f.writes()), "writes")
 }
 
 func cpu(b *testing.B) time.Duration {

@@ -107,16 +107,16 @@ func desiredReport(vmi *v1.VirtualMachineInstance, eval *evaluation, old *v1alph
 	if metav1.IsControlledBy(old, vmi) {
 		conditions = report.Status.Conditions
 	}
-	m := eval.VM
+	vm := eval.VM
 	if meta.IsStatusConditionFalse(conditions, v1alpha1.ConditionStatusAgrees) {
-		m.Differs = eval.conflicts // they were already lasting before a restart or migration
+		vm.Differs = eval.conflicts // they were already lasting before a restart or migration
 	}
-	if m.Fault != "" {
-		keepObserved(vmi, &m, old)
+	if vm.Fault != "" {
+		keepObserved(vmi, &vm, old)
 	}
-	report.Status = m.ReportStatus()
+	report.Status = vm.ReportStatus()
 	meta.SetStatusCondition(&conditions, readableCondition(vmi, eval))
-	meta.SetStatusCondition(&conditions, agreesCondition(&m))
+	meta.SetStatusCondition(&conditions, agreesCondition(&vm))
 	report.Status.Conditions = conditions
 	return report
 }

@@ -59,51 +59,51 @@ func waitCondition(t *testing.T, r *Reporter, typ string, status metav1.Conditio
 	})
 }
 
-func (ri *rig) vmiJSON() string {
-	text, _ := json.Marshal(ri.api.Object(resource, "ns", "vm0"))
+func (f *rig) vmiJSON() string {
+	text, _ := json.Marshal(f.api.Object(resource, "ns", "vm0"))
 	return string(text)
 }
 
 // edit replaces text in the first VMI.
-func (ri *rig) edit(from, to string) { ri.api.Apply(strings.ReplaceAll(ri.vmiJSON(), from, to)) }
+func (f *rig) edit(from, to string) { f.api.Apply(strings.ReplaceAll(f.vmiJSON(), from, to)) }
 
 func TestReportConditions(t *testing.T) {
-	g := newRig(t, 1)
-	r, stop := g.start(t, Report, noDelay)
+	f := newRig(t, 1)
+	r, stop := f.start(t, Report, noDelay)
 	defer stop()
 	waitCondition(t, r, "Readable", "True", "DomainRead")
 	waitCondition(t, r, "StatusAgrees", "False", reasonDiffers)
 	if owner := metav1.GetControllerOf(cachedReport(r, 0)); owner.UID != "uid-vm0" || owner.Kind != "VirtualMachineInstance" {
 		t.Errorf("owner %+v", owner)
 	}
-	g.applyVMI(0, "bridge", correctStatus)
+	f.applyVMI(0, "bridge", correctStatus)
 	waitCondition(t, r, "StatusAgrees", "True", "NoLastingDifference")
-	g.edit("Running", "Succeeded")
+	f.edit("Running", "Succeeded")
 	waitCondition(t, r, "Readable", "False", "NotRunning")
-	if events, patches := g.events.count("uid-vm0 "+reasonDiffers), g.api.Count("patch", ""); events != 1 || patches != 0 {
+	if events, patches := f.events.count("uid-vm0 "+reasonDiffers), f.api.Count("patch", ""); events != 1 || patches != 0 {
 		t.Errorf("%d events and %d patches, want 1 and 0", events, patches)
 	}
 }
 
 func TestReportIsRecreatedAndFollowsMigration(t *testing.T) {
-	g := newRig(t, 1)
-	r, stop := g.start(t, Report)
+	f := newRig(t, 1)
+	r, stop := f.start(t, Report)
 	defer stop()
-	g.settled(t, r)
+	f.settled(t, r)
 	deleted := cachedReport(r, 0).UID
-	g.api.Delete(v1alpha1.ReportResource, "ns", "vm0")
+	f.api.Delete(v1alpha1.ReportResource, "ns", "vm0")
 	eventually.True(t, "a new report", func() bool { uid := cachedReport(r, 0).UID; return uid != "" && uid != deleted })
 	stop()
 
-	g.api.ResetRequests()
-	g.edit(`"here"`, `"there"`)
-	target, stopTarget := g.start(t, Report, func(r *Reporter) {
+	f.api.ResetRequests()
+	f.edit(`"here"`, `"there"`)
+	target, stopTarget := f.start(t, Report, func(r *Reporter) {
 		r.cfg.Node = "there"
 		r.newCaches()
 	})
 	defer stopTarget()
 	eventually.True(t, "the target to take over", func() bool { return cachedReport(target, 0).Status.Node == "there" })
-	if n := g.writes(); n != 1 {
+	if n := f.writes(); n != 1 {
 		t.Errorf("%d writes, want one update", n)
 	}
 }
@@ -112,27 +112,27 @@ func TestReportIsRecreatedAndFollowsMigration(t *testing.T) {
 func TestRestartKeepsReport(t *testing.T) {
 	for _, channel := range []string{"connected", "disconnected"} {
 		t.Run(channel, func(t *testing.T) {
-			g := newRig(t, 1)
-			f := libvirttest.New("ns_vm0")
-			f.XML = libvirttest.XML("ns_vm0", channel)
-			defer f.Drop()
-			fake := dialing(func() (net.Conn, error) { return f.Dial(), nil })
-			r, stop := g.start(t, Report, fake, noDelay, func(r *Reporter) { r.cfg.Times.Grace = time.Millisecond })
+			f := newRig(t, 1)
+			libvirt := libvirttest.New("ns_vm0")
+			libvirt.XML = libvirttest.XML("ns_vm0", channel)
+			defer libvirt.Drop()
+			fake := dialing(func() (net.Conn, error) { return libvirt.Dial(), nil })
+			r, stop := f.start(t, Report, fake, noDelay, func(r *Reporter) { r.cfg.Times.Grace = time.Millisecond })
 			defer func() { stop() }()
 			waitCondition(t, r, "StatusAgrees", "False", reasonDiffers)
 			eventually.True(t, "the guest agent's state", func() bool { return cachedReport(r, 0).Status.GuestAgent == channel })
-			if channel == "disconnected" && g.events.count(reasonWarning+" no-address") != 1 {
+			if channel == "disconnected" && f.events.count(reasonWarning+" no-address") != 1 {
 				t.Error("want one event about the missing address")
 			}
 			stop()
 
-			g.api.ResetRequests()
-			r, stop = g.start(t, Report, fake)
+			f.api.ResetRequests()
+			r, stop = f.start(t, Report, fake)
 			for range 2 {
 				now := time.Now()
-				eventually.True(t, "a poll", func() bool { g.pokeAll(r); all := r.VMIs(); return len(all) == 1 && all[0].Read.After(now) })
+				eventually.True(t, "a poll", func() bool { f.pokeAll(r); all := r.VMIs(); return len(all) == 1 && all[0].Read.After(now) })
 			}
-			if n := g.writes(); n != 0 {
+			if n := f.writes(); n != 0 {
 				t.Errorf("%d writes after a restart", n)
 			}
 		})
@@ -140,14 +140,14 @@ func TestRestartKeepsReport(t *testing.T) {
 }
 
 func TestUnreachableLibvirt(t *testing.T) {
-	g := newRig(t, 1)
-	f := libvirttest.New("ns_vm0")
-	defer f.Drop()
+	f := newRig(t, 1)
+	libvirt := libvirttest.New("ns_vm0")
+	defer libvirt.Drop()
 	var attempts atomic.Int32
 	var reachable atomic.Bool
-	r, stop := g.start(t, Report, func(r *Reporter) { r.cfg.Times.Grace = time.Millisecond }, dialing(func() (net.Conn, error) {
+	r, stop := f.start(t, Report, func(r *Reporter) { r.cfg.Times.Grace = time.Millisecond }, dialing(func() (net.Conn, error) {
 		if reachable.Load() {
-			return f.Dial(), nil
+			return libvirt.Dial(), nil
 		}
 		return nil, fmt.Errorf("dial /proc/self/fd/%d: permission denied", attempts.Add(1))
 	}))
@@ -160,8 +160,8 @@ func TestUnreachableLibvirt(t *testing.T) {
 	if _, n, _ := r.Counts(); n != 0 {
 		t.Errorf("%d VMs are still counted as unreadable", n)
 	}
-	if logs, events := g.log.count(`WARN msg="cannot read VM from libvirt`), g.events.count(reasonUnreadable); logs != 1 || events != 1 || g.writes() != 2 {
-		t.Errorf("%d warnings, %d events and %d writes, want 1, 1 and 2", logs, events, g.writes())
+	if logs, events := f.log.count(`WARN msg="cannot read VM from libvirt`), f.events.count(reasonUnreadable); logs != 1 || events != 1 || f.writes() != 2 {
+		t.Errorf("%d warnings, %d events and %d writes, want 1, 1 and 2", logs, events, f.writes())
 	}
 }
 
@@ -170,13 +170,13 @@ func TestOnlyLastingDifferencesCount(t *testing.T) {
 		r := &Reporter{cfg: Config{Mode: Observe}, lastingAfter: 3 * time.Minute}
 		r.queue = workqueue.NewTypedRateLimitingQueue(workqueue.DefaultTypedControllerRateLimiter[string]())
 		defer r.queue.ShutDown()
-		vmi, w := &v1.VirtualMachineInstance{Status: v1.VirtualMachineInstanceStatus{Phase: v1.Running}}, &trackedVM{}
+		vmi, vm := &v1.VirtualMachineInstance{Status: v1.VirtualMachineInstanceStatus{Phase: v1.Running}}, &trackedVM{}
 		for i, step := range []struct {
 			conflicts int
 			lasting   bool
 		}{{1, false}, {1, false}, {0, false}, {1, false}, {1, false}, {1, true}, {0, false}} {
-			r.trackProblems(t.Context(), "ns/vm", vmi, w, &evaluation{conflicts: make([]string, step.conflicts)})
-			if got := w.problems.lasting(reasonDiffers); got != step.lasting {
+			r.trackProblems(t.Context(), "ns/vm", vmi, vm, &evaluation{conflicts: make([]string, step.conflicts)})
+			if got := vm.problems.lasting(reasonDiffers); got != step.lasting {
 				t.Errorf("poll %d: lasting is %t", i, got)
 			}
 			time.Sleep(kubeVirtPollInterval)
@@ -186,29 +186,29 @@ func TestOnlyLastingDifferencesCount(t *testing.T) {
 
 // pod-authoritative hides an address that virt-handler lists, which is not an error in the status.
 func TestPolicyIsNoDifference(t *testing.T) {
-	g := newRig(t, 1)
-	g.applyVMI(0, "bridge", correctStatus)
+	f := newRig(t, 1)
+	f.applyVMI(0, "bridge", correctStatus)
 	cache := podcache.New(t.TempDir())
 	if err := cache.Write("uid-vm0", "default", vmistatus.PodRead{PodIP: "fd00::9"}); err != nil {
 		t.Fatal(err)
 	}
-	r, stop := g.start(t, Observe, func(r *Reporter) { r.cfg.Policy, r.cfg.Cache = vmistatus.PodAuthoritative, cache })
+	r, stop := f.start(t, Observe, func(r *Reporter) { r.cfg.Policy, r.cfg.Cache = vmistatus.PodAuthoritative, cache })
 	defer stop()
-	g.readSince(t, r, time.Time{})
+	f.readSince(t, r, time.Time{})
 	r.mu.Lock()
-	w := r.vms["ns/vm0"]
+	vm := r.vms["ns/vm0"]
 	r.mu.Unlock()
-	if v := r.evaluate(r.get("ns/vm0"), Pod{}, w); v.interfaces[0].IP != "fd00::9" || len(v.conflicts) > 0 {
+	if v := r.evaluate(r.get("ns/vm0"), Pod{}, vm); v.interfaces[0].IP != "fd00::9" || len(v.conflicts) > 0 {
 		t.Errorf("interfaces %+v, conflicts %q", v.interfaces, v.conflicts)
 	}
 }
 
 func TestFrozenVMIIsPaused(t *testing.T) {
-	g := newRig(t, 1)
-	r, stop := g.start(t, Report)
+	f := newRig(t, 1)
+	r, stop := f.start(t, Report)
 	defer stop()
-	g.settled(t, r)
-	g.edit(`"phase"`, `"fsFreezeStatus":"frozen","phase"`)
+	f.settled(t, r)
+	f.edit(`"phase"`, `"fsFreezeStatus":"frozen","phase"`)
 	eventually.True(t, "a paused VM with its address", func() bool {
 		s := cachedReport(r, 0).Status
 		return s.State == "paused" && s.Addresses == "default=10.0.0.5"
@@ -216,19 +216,19 @@ func TestFrozenVMIIsPaused(t *testing.T) {
 }
 
 func TestRevertedPublishStops(t *testing.T) {
-	g := newRig(t, 1)
+	f := newRig(t, 1)
 	// As with KubeVirt: the patch succeeds without effect, and there is no status subresource.
-	g.api.Inject(kubetest.Fault{Verb: "patch", Times: 1, Body: g.vmiJSON()})
-	g.api.Inject(kubetest.Fault{Verb: "patch", Status: http.StatusNotFound})
-	r, stop := g.start(t, Publish)
+	f.api.Inject(kubetest.Fault{Verb: "patch", Times: 1, Body: f.vmiJSON()})
+	f.api.Inject(kubetest.Fault{Verb: "patch", Status: http.StatusNotFound})
+	r, stop := f.start(t, Publish)
 	defer stop()
-	eventually.True(t, "the warning", func() bool { return g.log.count("set vmi.mode to report") > 0 })
+	eventually.True(t, "the warning", func() bool { return f.log.count("set vmi.mode to report") > 0 })
 	for range 2 {
 		now := time.Now()
-		g.pokeAll(r)
-		g.readSince(t, r, now)
+		f.pokeAll(r)
+		f.readSince(t, r, now)
 	}
-	if logs, events := g.log.count("WARN"), g.events.count(reasonReverted); logs != 1 || events != 1 || g.writes() != 2 {
-		t.Errorf("%d warnings, %d events and %d patches, want 1, 1 and 2", logs, events, g.writes())
+	if logs, events := f.log.count("WARN"), f.events.count(reasonReverted); logs != 1 || events != 1 || f.writes() != 2 {
+		t.Errorf("%d warnings, %d events and %d patches, want 1, 1 and 2", logs, events, f.writes())
 	}
 }

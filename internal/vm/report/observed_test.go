@@ -45,12 +45,12 @@ const (
 
 func newTapRig(t *testing.T) *tapRig {
 	t.Helper()
-	g := &tapRig{rig: newRig(t, 1), t: t, libvirt: libvirttest.New("ns_vm0"), proc: t.TempDir(), netns: kerneltest.Netns(t)}
-	g.libvirt.XML = strings.Replace(libvirttest.XML("ns_vm0", "disconnected"), "<alias", tapXML, 1)
-	t.Cleanup(g.libvirt.Drop)
+	f := &tapRig{rig: newRig(t, 1), t: t, libvirt: libvirttest.New("ns_vm0"), proc: t.TempDir(), netns: kerneltest.Netns(t)}
+	f.libvirt.XML = strings.Replace(libvirttest.XML("ns_vm0", "disconnected"), "<alias", tapXML, 1)
+	t.Cleanup(f.libvirt.Drop)
 	// The first process is outside the pod's network, as conmon is.
-	for pid, netns := range map[string]string{"1": "/proc/thread-self/ns/net", "2": g.netns.Path()} {
-		dir := filepath.Join(g.proc, pid)
+	for pid, netns := range map[string]string{"1": "/proc/thread-self/ns/net", "2": f.netns.Path()} {
+		dir := filepath.Join(f.proc, pid)
 		if err := errors.Join(
 			os.MkdirAll(dir+"/ns", 0o700), os.Symlink(netns, dir+"/ns/net"),
 			os.WriteFile(dir+"/cgroup", []byte("0::/kubepods/pod"+tappedPod+"/compute\n"), 0o600),
@@ -58,31 +58,31 @@ func newTapRig(t *testing.T) *tapRig {
 			t.Fatal(err)
 		}
 	}
-	return g
+	return f
 }
 
-func (g *tapRig) run(mode Mode, changes ...func(*Reporter)) (r *Reporter, stop func()) {
-	g.t.Helper()
-	r, stop = g.start(g.t, mode, slices.Concat([]func(*Reporter){
-		dialing(func() (net.Conn, error) { return g.libvirt.Dial(), nil }),
+func (f *tapRig) run(mode Mode, changes ...func(*Reporter)) (r *Reporter, stop func()) {
+	f.t.Helper()
+	r, stop = f.start(f.t, mode, slices.Concat([]func(*Reporter){
+		dialing(func() (net.Conn, error) { return f.libvirt.Dial(), nil }),
 		func(r *Reporter) {
-			r.cfg.ObservedAddresses, r.processes = true, source.NewProcesses(g.proc)
+			r.cfg.ObservedAddresses, r.processes = true, source.NewProcesses(f.proc)
 			r.cfg.Times.Fast, r.cfg.Times.Slow, r.cfg.Times.Grace = 20*time.Millisecond, 20*time.Millisecond, 200*time.Millisecond
-			r.cfg.Pods = func(string) (Pod, bool) { return Pod{Namespace: "ns", UID: tappedPod}, !g.noPods.Load() }
+			r.cfg.Pods = func(string) (Pod, bool) { return Pod{Namespace: "ns", UID: tappedPod}, !f.noPods.Load() }
 		},
 	}, changes)...)
-	g.t.Cleanup(stop)
+	f.t.Cleanup(stop)
 	return r, stop
 }
 
-func (g *tapRig) editDomain(from, to string) {
-	g.libvirt.Set(func() { g.libvirt.XML = strings.Replace(g.libvirt.XML, from, to, 1) })
+func (f *tapRig) editDomain(from, to string) {
+	f.libvirt.Set(func() { f.libvirt.XML = strings.Replace(f.libvirt.XML, from, to, 1) })
 }
 
 // shows waits until the agent's view of the VM satisfies wanted.
-func (g *tapRig) shows(r *Reporter, what string, wanted func(m *snapshot.VM) bool) {
-	g.t.Helper()
-	eventually.NoError(g.t, what, func() error {
+func (f *tapRig) shows(r *Reporter, what string, wanted func(vm *snapshot.VM) bool) {
+	f.t.Helper()
+	eventually.NoError(f.t, what, func() error {
 		if all := r.VMIs(); len(all) != 1 || !wanted(&all[0]) {
 			return fmt.Errorf("got %+v", all)
 		}
@@ -90,25 +90,25 @@ func (g *tapRig) shows(r *Reporter, what string, wanted func(m *snapshot.VM) boo
 	})
 }
 
-func (g *tapRig) send(wire *os.File, addr netip.Addr) {
-	g.t.Helper()
+func (f *tapRig) send(wire *os.File, addr netip.Addr) {
+	f.t.Helper()
 	if _, err := wire.Write(kerneltest.ARP([6]byte{2, 0, 0, 0, 0, 1}, addr)); err != nil {
-		g.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 }
 
 // announce sends the first of want until all of them are observed.
-func (g *tapRig) announce(r *Reporter, wire *os.File, want ...string) {
-	g.t.Helper()
-	g.shows(r, fmt.Sprint("the observed addresses ", want), func(m *snapshot.VM) bool {
-		g.send(wire, netip.MustParseAddr(want[0]))
-		return len(m.Interfaces) == 1 && slices.Equal(m.Interfaces[0].Observed, want) && len(m.Warnings) == 0
+func (f *tapRig) announce(r *Reporter, wire *os.File, want ...string) {
+	f.t.Helper()
+	f.shows(r, fmt.Sprint("the observed addresses ", want), func(vm *snapshot.VM) bool {
+		f.send(wire, netip.MustParseAddr(want[0]))
+		return len(vm.Interfaces) == 1 && slices.Equal(vm.Interfaces[0].Observed, want) && len(vm.Warnings) == 0
 	})
 }
 
-func (g *tapRig) reports(r *Reporter, want string) {
-	g.t.Helper()
-	eventually.NoError(g.t, "a report with "+want, func() error {
+func (f *tapRig) reports(r *Reporter, want string) {
+	f.t.Helper()
+	eventually.NoError(f.t, "a report with "+want, func() error {
 		if s := cachedReport(r, 0).Status; s.Addresses != want || s.Node != r.cfg.Node {
 			return fmt.Errorf("got %+v", s)
 		}
@@ -117,9 +117,9 @@ func (g *tapRig) reports(r *Reporter, want string) {
 }
 
 // sockets waits until the launcher's namespace has that many packet sockets.
-func (g *tapRig) sockets(want int) {
-	g.t.Helper()
-	eventually.NoError(g.t, fmt.Sprint(want, " packet sockets"), func() error {
+func (f *tapRig) sockets(want int) {
+	f.t.Helper()
+	eventually.NoError(f.t, fmt.Sprint(want, " packet sockets"), func() error {
 		got := 0
 		fds, err := filepath.Glob("/proc/self/fd/*")
 		for _, path := range fds {
@@ -141,39 +141,39 @@ func isPacketSocket(fd string) bool {
 }
 
 func warns(code vmistatus.Code) func(*snapshot.VM) bool {
-	return func(m *snapshot.VM) bool {
-		return slices.ContainsFunc(m.Warnings, func(w vmistatus.Warning) bool { return w.Code == code })
+	return func(vm *snapshot.VM) bool {
+		return slices.ContainsFunc(vm.Warnings, func(w vmistatus.Warning) bool { return w.Code == code })
 	}
 }
 
 func TestObservedAddressFollowsTheNIC(t *testing.T) {
-	g := newTapRig(t)
-	r, _ := g.run(Observe)
-	g.shows(r, "a warning that the tap is missing", warns(vmistatus.SourceUnreadable))
-	wire := kerneltest.Tap(t, g.netns, "tap0")
-	g.announce(r, wire, "192.0.2.7")
-	g.announce(r, wire, "192.0.2.8", "192.0.2.7")
+	f := newTapRig(t)
+	r, _ := f.run(Observe)
+	f.shows(r, "a warning that the tap is missing", warns(vmistatus.SourceUnreadable))
+	wire := kerneltest.Tap(t, f.netns, "tap0")
+	f.announce(r, wire, "192.0.2.7")
+	f.announce(r, wire, "192.0.2.8", "192.0.2.7")
 
 	wire.Close()
-	wire = kerneltest.Tap(t, g.netns, "tap0")
-	g.announce(r, wire, "192.0.2.9", "192.0.2.8", "192.0.2.7")
+	wire = kerneltest.Tap(t, f.netns, "tap0")
+	f.announce(r, wire, "192.0.2.9", "192.0.2.8", "192.0.2.7")
 
-	g.editDomain("ua-default", "ua-unplugged")
-	g.sockets(0)
-	g.editDomain("ua-unplugged", "ua-default")
-	g.announce(r, wire, "192.0.2.10")
+	f.editDomain("ua-default", "ua-unplugged")
+	f.sockets(0)
+	f.editDomain("ua-unplugged", "ua-default")
+	f.announce(r, wire, "192.0.2.10")
 
-	g.noPods.Store(true)
+	f.noPods.Store(true)
 	r.PodChanged(tappedPod)
-	g.sockets(0)
+	f.sockets(0)
 }
 
 func TestOtherSourcesOutrankObservedAddress(t *testing.T) {
-	g := newTapRig(t)
-	wire := kerneltest.Tap(t, g.netns, "tap0")
+	f := newTapRig(t)
+	wire := kerneltest.Tap(t, f.netns, "tap0")
 	var status atomic.Value
 	status.Store("")
-	r, _ := g.run(Observe, func(r *Reporter) {
+	r, _ := f.run(Observe, func(r *Reporter) {
 		r.cfg.Pods = func(string) (Pod, bool) {
 			return Pod{Namespace: "ns", UID: tappedPod, NetworkStatus: status.Load().(string)}, true
 		}
@@ -183,26 +183,26 @@ func TestOtherSourcesOutrankObservedAddress(t *testing.T) {
 		on, off func()
 		want    []string
 	}{
-		{"the guest agent", func() { g.editDomain("disconnected", "connected") }, func() { g.editDomain("connected", "disconnected") }, []string{"10.0.0.5"}},
+		{"the guest agent", func() { f.editDomain("disconnected", "connected") }, func() { f.editDomain("connected", "disconnected") }, []string{"10.0.0.5"}},
 		{"the pod", func() { status.Store(`[{"default":true,"ips":["10.244.0.9"]}]`) }, func() { status.Store("") }, []string{"10.244.0.9"}},
-		{"a link that is down", func() { g.editDomain("<target dev", "<link state='down'/><target dev") }, func() { g.editDomain("<link state='down'/>", "") }, nil},
-		{"masquerade", func() { g.applyVMI(0, "masquerade", "") }, func() {}, nil},
+		{"a link that is down", func() { f.editDomain("<target dev", "<link state='down'/><target dev") }, func() { f.editDomain("<link state='down'/>", "") }, nil},
+		{"masquerade", func() { f.applyVMI(0, "masquerade", "") }, func() {}, nil},
 	} {
-		g.shows(r, "the observed address before "+c.source, func(m *snapshot.VM) bool {
-			g.send(wire, netip.MustParseAddr("192.0.2.7"))
-			return len(m.Interfaces) == 1 && slices.Equal(m.Interfaces[0].Shown(), []string{"192.0.2.7(observed)"})
+		f.shows(r, "the observed address before "+c.source, func(vm *snapshot.VM) bool {
+			f.send(wire, netip.MustParseAddr("192.0.2.7"))
+			return len(vm.Interfaces) == 1 && slices.Equal(vm.Interfaces[0].Shown(), []string{"192.0.2.7(observed)"})
 		})
 		c.on()
-		g.shows(r, fmt.Sprint(c.want, " with ", c.source), func(m *snapshot.VM) bool { return slices.Equal(m.Interfaces[0].Shown(), c.want) })
-		g.sockets(0)
+		f.shows(r, fmt.Sprint(c.want, " with ", c.source), func(vm *snapshot.VM) bool { return slices.Equal(vm.Interfaces[0].Shown(), c.want) })
+		f.sockets(0)
 		c.off()
 	}
 }
 
 func TestAddressesAreNotObservedByDefault(t *testing.T) {
-	g := newTapRig(t)
-	kerneltest.Tap(t, g.netns, "tap0")
-	r, _ := g.run(Report, func(r *Reporter) { r.cfg.ObservedAddresses = false })
+	f := newTapRig(t)
+	kerneltest.Tap(t, f.netns, "tap0")
+	r, _ := f.run(Report, func(r *Reporter) { r.cfg.ObservedAddresses = false })
 	waitCondition(t, r, v1alpha1.ConditionReadable, metav1.ConditionTrue, "DomainRead")
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -212,12 +212,14 @@ func TestAddressesAreNotObservedByDefault(t *testing.T) {
 }
 
 func TestObservedAddressIsNeitherPublishedNorADifference(t *testing.T) {
-	g := newTapRig(t)
-	r, _ := g.run(Publish, noDelay)
-	g.announce(r, kerneltest.Tap(t, g.netns, "tap0"), "192.0.2.7")
-	g.editDomain("<alias", "<driver queues='2'/><alias") // causes a write
-	g.shows(r, "the status to be published", func(m *snapshot.VM) bool { return m.Interfaces[0].QueueCount == 2 && len(m.Notes)+len(m.Differs) == 0 })
-	if vmi := fmt.Sprint(g.api.Object("virtualmachineinstances", "ns", "vm0")); strings.Contains(vmi, "192.0.2.7") {
+	f := newTapRig(t)
+	r, _ := f.run(Publish, noDelay)
+	f.announce(r, kerneltest.Tap(t, f.netns, "tap0"), "192.0.2.7")
+	f.editDomain("<alias", "<driver queues='2'/><alias") // causes a write
+	f.shows(r, "the status to be published", func(vm *snapshot.VM) bool {
+		return vm.Interfaces[0].QueueCount == 2 && len(vm.Notes)+len(vm.Differs) == 0
+	})
+	if vmi := fmt.Sprint(f.api.Object("virtualmachineinstances", "ns", "vm0")); strings.Contains(vmi, "192.0.2.7") {
 		t.Errorf("got %s, want no observed address", vmi)
 	}
 }
@@ -226,57 +228,57 @@ func TestObservedAddressIsNeitherPublishedNorADifference(t *testing.T) {
 func TestObservedAddressSurvivesRestartAndMigration(t *testing.T) {
 	const want = "default=192.0.2.7(observed)"
 	const status = `[{name: default, mac: "02:00:00:00:00:01"}]`
-	g := newTapRig(t)
-	g.applyVMI(0, "bridge", status)
-	r, stop := g.run(Report)
-	g.announce(r, kerneltest.Tap(t, g.netns, "tap0"), "192.0.2.7")
-	g.reports(r, want)
+	f := newTapRig(t)
+	f.applyVMI(0, "bridge", status)
+	r, stop := f.run(Report)
+	f.announce(r, kerneltest.Tap(t, f.netns, "tap0"), "192.0.2.7")
+	f.reports(r, want)
 	if i := cachedReport(r, 0).Status.Interfaces[0]; i.IP != "" || !slices.Equal(i.ObservedAddresses, []string{"192.0.2.7"}) {
 		t.Errorf("got %+v, want the address only in observedAddresses", i)
 	}
 	stop()
 
-	observed := func(m *snapshot.VM) bool { return len(m.Interfaces) == 1 && len(m.Interfaces[0].Observed) == 1 }
-	g.api.ResetRequests()
-	r, stop = g.run(Report)
-	g.shows(r, "the address after a restart", observed)
+	observed := func(vm *snapshot.VM) bool { return len(vm.Interfaces) == 1 && len(vm.Interfaces[0].Observed) == 1 }
+	f.api.ResetRequests()
+	r, stop = f.run(Report)
+	f.shows(r, "the address after a restart", observed)
 	stop()
-	if n := g.writes(); n != 0 {
+	if n := f.writes(); n != 0 {
 		t.Errorf("%d writes after a restart, want none", n)
 	}
 
 	moveTo := func(uid string) {
-		g.api.Apply(`{apiVersion: kubevirt.io/v1, kind: VirtualMachineInstance,
+		f.api.Apply(`{apiVersion: kubevirt.io/v1, kind: VirtualMachineInstance,
   metadata: {namespace: ns, name: vm0, uid: ` + uid + `, labels: {kubevirt.io/nodeName: target}},
   spec: {domain: {devices: {interfaces: [{name: default, bridge: {}}]}}, networks: [{name: default, pod: {}}]},
   status: {phase: Running, activePods: {vm0: target}, interfaces: ` + status + `}}`)
 	}
 	moveTo("uid-vm0")
-	g.libvirt.SetDomains()
-	r, _ = g.run(Report, func(r *Reporter) {
+	f.libvirt.SetDomains()
+	r, _ = f.run(Report, func(r *Reporter) {
 		r.cfg.Node = "target"
 		r.newCaches()
 	})
 	waitCondition(t, r, v1alpha1.ConditionReadable, metav1.ConditionFalse, reasonUnreadable)
-	g.reports(r, want)
-	g.libvirt.SetDomains("ns_vm0")
-	g.libvirt.SendEvent()
+	f.reports(r, want)
+	f.libvirt.SetDomains("ns_vm0")
+	f.libvirt.SendEvent()
 	waitCondition(t, r, v1alpha1.ConditionReadable, metav1.ConditionTrue, "DomainRead")
-	g.shows(r, "the address on the target", observed)
-	g.reports(r, want)
+	f.shows(r, "the address on the target", observed)
+	f.reports(r, want)
 
-	g.api.Delete("virtualmachineinstances", "ns", "vm0")
+	f.api.Delete("virtualmachineinstances", "ns", "vm0")
 	moveTo("restarted")
-	g.reports(r, "")
+	f.reports(r, "")
 }
 
 // The bounds are in proportion to the time taken, so they hold on a slow machine.
 func TestFloodingGuestCausesBoundedWork(t *testing.T) {
-	g := newTapRig(t)
-	wire := kerneltest.Tap(t, g.netns, "tap0")
+	f := newTapRig(t)
+	wire := kerneltest.Tap(t, f.netns, "tap0")
 	var reads atomic.Int64
 	l := &Listener{
-		Launcher: source.Launcher{Processes: source.NewProcesses(g.proc), Pod: tappedPod}, Tap: "tap0", MAC: [6]byte{2, 0, 0, 0, 0, 1},
+		Launcher: source.Launcher{Processes: source.NewProcesses(f.proc), Pod: tappedPod}, Tap: "tap0", MAC: [6]byte{2, 0, 0, 0, 0, 1},
 		Changed: func() { reads.Add(1) },
 	}
 	start := time.Now()
@@ -285,7 +287,7 @@ func TestFloodingGuestCausesBoundedWork(t *testing.T) {
 	eventually.True(t, "reads beyond the first burst", func() bool {
 		for range 1000 {
 			addr = addr.Next()
-			g.send(wire, addr)
+			f.send(wire, addr)
 		}
 		return reads.Load() > 55
 	})

@@ -23,11 +23,11 @@ import (
 // A rate-limited change is written later, without another poll.
 func TestDelayedWrite(t *testing.T) {
 	const turn = 500 * time.Millisecond
-	g := newRig(t, 1)
-	r, stop := g.start(t, Publish)
+	f := newRig(t, 1)
+	r, stop := f.start(t, Publish)
 	defer stop()
-	g.readSince(t, r, time.Time{})
-	g.settled(t, r)
+	f.readSince(t, r, time.Time{})
+	f.settled(t, r)
 	// The watch can deliver the first write before its response arrives.
 	eventually.True(t, "the first write to be recorded", func() bool {
 		vmi := r.get("ns/" + vmName(0))
@@ -39,39 +39,39 @@ func TestDelayedWrite(t *testing.T) {
 	r.mu.Lock()
 	spent := source.Pace{Every: turn, Burst: 1}
 	spent.Done(now)
-	w := r.vms["ns/"+vmName(0)]
-	w.writes.pace, w.writes.reserve = spent, spent
-	read := w.snapshot.At
+	vm := r.vms["ns/"+vmName(0)]
+	vm.writes.pace, vm.writes.reserve = spent, spent
+	read := vm.snapshot.At
 	r.mu.Unlock()
-	g.applyVMI(0, "bridge", `[{name: default, ipAddress: 10.7.7.7, ipAddresses: [10.7.7.7]}]`)
+	f.applyVMI(0, "bridge", `[{name: default, ipAddress: 10.7.7.7, ipAddresses: [10.7.7.7]}]`)
 	eventually.True(t, "the status is written again", func() bool {
 		vmi := r.get("ns/" + vmName(0))
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		return w.writes.at.After(now) && vmi.Status.Interfaces[0].IP == "10.0.0.5"
+		return vm.writes.at.After(now) && vmi.Status.Interfaces[0].IP == "10.0.0.5"
 	})
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if w.writes.at.Before(now.Add(turn)) || !w.snapshot.At.Equal(read) {
-		t.Errorf("written after %s with data %s newer; want a delayed write of the same data", w.writes.at.Sub(now), w.snapshot.At.Sub(read))
+	if vm.writes.at.Before(now.Add(turn)) || !vm.snapshot.At.Equal(read) {
+		t.Errorf("written after %s with data %s newer; want a delayed write of the same data", vm.writes.at.Sub(now), vm.snapshot.At.Sub(read))
 	}
 }
 
 // A forbidden patch backs off.
 func TestRefusedPatch(t *testing.T) {
-	g := newRig(t, 1)
-	g.api.Inject(kubetest.Fault{Verb: "patch", Status: http.StatusForbidden})
-	r, stop := g.start(t, Publish)
+	f := newRig(t, 1)
+	f.api.Inject(kubetest.Fault{Verb: "patch", Status: http.StatusForbidden})
+	r, stop := f.start(t, Publish)
 	defer stop()
 	tried := func() (n int, wait time.Duration) {
 		vmi, now := r.get("ns/"+vmName(0)), time.Now()
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		w := r.vms["ns/"+vmName(0)]
-		if w == nil || vmi == nil {
+		vm := r.vms["ns/"+vmName(0)]
+		if vm == nil || vmi == nil {
 			return 0, 0
 		}
-		return g.api.Count("patch", ""), w.writes.wait(vmi, major, now)
+		return f.api.Count("patch", ""), vm.writes.wait(vmi, major, now)
 	}
 	eventually.True(t, "the backoff to start", func() bool {
 		n, wait := tried()
@@ -84,23 +84,23 @@ func TestRefusedPatch(t *testing.T) {
 
 // The patch tests the UID and the old value.
 func TestPatch(t *testing.T) {
-	g := newRig(t, 1)
+	f := newRig(t, 1)
 	other := []vmistatus.Interface{{Name: "default", IP: "10.9.9.9", IPs: []string{"10.9.9.9"}}}
 	// Another writer gets in between the read and the patch.
-	g.api.Inject(kubetest.Fault{Verb: "patch", Times: 1, Before: func() {
-		o := g.api.Object("virtualmachineinstances", "ns", vmName(0))
+	f.api.Inject(kubetest.Fault{Verb: "patch", Times: 1, Before: func() {
+		o := f.api.Object("virtualmachineinstances", "ns", vmName(0))
 		o["status"].(map[string]any)["interfaces"] = other
 		text, err := json.Marshal(o)
 		if err != nil {
 			t.Error(err)
 		}
-		g.api.Apply(string(text))
+		f.api.Apply(string(text))
 	}})
-	r, stop := g.start(t, Publish)
+	r, stop := f.start(t, Publish)
 	defer stop()
-	g.settled(t, r)
+	f.settled(t, r)
 	var vmi v1.VirtualMachineInstance
-	text, err := json.Marshal(g.api.Object("virtualmachineinstances", "ns", vmName(0)))
+	text, err := json.Marshal(f.api.Object("virtualmachineinstances", "ns", vmName(0)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -115,7 +115,7 @@ func TestPatch(t *testing.T) {
 		t.Error("status (-want +got):\n", d)
 	}
 	var olds []any
-	for _, q := range g.api.Requests() {
+	for _, q := range f.api.Requests() {
 		if q.Verb != "patch" || q.Subresource != "" {
 			continue
 		}

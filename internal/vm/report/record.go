@@ -114,9 +114,9 @@ func (r *Reporter) recordGuest(ctx context.Context, c *source.Conn, d source.Dom
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	w := r.vms[vmi.Namespace+"/"+vmi.Name]
-	if w == nil || w.snapshot.Domain == nil {
+	vm := r.vms[vmi.Namespace+"/"+vmi.Name]
+	if vm == nil || vm.snapshot.Domain == nil {
 		return &vmistatus.Domain{Agent: vmistatus.AgentDisconnected}
 	}
-	return asMigrating(vmi, w.snapshot).Domain
+	return asMigrating(vmi, vm.snapshot).Domain
 }

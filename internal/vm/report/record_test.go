@@ -22,11 +22,11 @@ import (
 
 // A replay matches the agent's result, including addresses taken from network-status.
 func TestRecordReplays(t *testing.T) {
-	g := newRig(t, 1)
+	f := newRig(t, 1)
 	const want = "10.244.0.9"
 	for _, mode := range []Mode{Observe, Report, Publish} {
 		t.Run(string(mode), func(t *testing.T) {
-			r, stop := g.start(t, mode, func(r *Reporter) {
+			r, stop := f.start(t, mode, func(r *Reporter) {
 				pods := r.cfg.Pods
 				r.cfg.Pods = func(uid string) (Pod, bool) {
 					p, ok := pods(uid)
@@ -35,7 +35,7 @@ func TestRecordReplays(t *testing.T) {
 				}
 			})
 			defer stop()
-			g.readSince(t, r, time.Time{})
+			f.readSince(t, r, time.Time{})
 			if replayed := recorded(t, r); replayed[0].IP != want {
 				t.Errorf("%s, want %s", replayed[0].IP, want)
 			}
@@ -67,11 +67,11 @@ func recorded(t *testing.T, r *Reporter) []vmistatus.Interface {
 
 // A recording has a paused VM's last guest data, and omits an unreachable domain.
 func TestRecordUnreadableSources(t *testing.T) {
-	g := newRig(t, 1)
-	f := libvirttest.New("ns_" + vmName(0))
-	defer f.Drop()
+	f := newRig(t, 1)
+	libvirt := libvirttest.New("ns_" + vmName(0))
+	defer libvirt.Drop()
 	var fails atomic.Bool
-	r, stop := g.start(t, Observe, func(r *Reporter) {
+	r, stop := f.start(t, Observe, func(r *Reporter) {
 		pods := r.cfg.Pods
 		r.cfg.Pods = func(uid string) (Pod, bool) {
 			p, ok := pods(uid)
@@ -83,12 +83,12 @@ func TestRecordUnreadableSources(t *testing.T) {
 				if fails.Load() {
 					return nil, source.ErrNoLauncher
 				}
-				return f.Dial(), nil
+				return libvirt.Dial(), nil
 			}
 		}
 	})
 	defer stop()
-	g.readSince(t, r, time.Time{})
+	f.readSince(t, r, time.Time{})
 	record := func() *bundle.Bundle {
 		text, err := r.Record(t.Context(), "ns", vmName(0))
 		if err != nil {
@@ -100,11 +100,11 @@ func TestRecordUnreadableSources(t *testing.T) {
 		}
 		return b
 	}
-	f.Set(func() {
-		f.State = 3
-		f.Guest = func(bool) ([]byte, uint32) { return libvirttest.Failure(55, "domain is not running"), 1 }
+	libvirt.Set(func() {
+		libvirt.State = 3
+		libvirt.Guest = func(bool) ([]byte, uint32) { return libvirttest.Failure(55, "domain is not running"), 1 }
 	})
-	f.SendEvent()
+	libvirt.SendEvent()
 	eventually.True(t, "the paused state", func() bool { return r.VMIs()[0].State == "paused" })
 	if all := record().Replay(false).Interfaces; len(all) != 1 || all[0].IP != "10.0.0.5" {
 		t.Errorf("paused: %+v", all)
@@ -121,14 +121,14 @@ func TestRecordFromPreviousStatus(t *testing.T) {
 		change func(*libvirttest.Fake)
 		why    string // expected in the bundle
 	}{
-		"paused": {func(f *libvirttest.Fake) { f.State = 3 }, "the guest agent is unavailable"},
-		"the agent fails": {func(f *libvirttest.Fake) {
-			f.Guest = func(bool) ([]byte, uint32) { return libvirttest.Failure(86, "QEMU guest agent is not connected"), 1 }
+		"paused": {func(libvirt *libvirttest.Fake) { libvirt.State = 3 }, "the guest agent is unavailable"},
+		"the agent fails": {func(libvirt *libvirttest.Fake) {
+			libvirt.Guest = func(bool) ([]byte, uint32) { return libvirttest.Failure(86, "QEMU guest agent is not connected"), 1 }
 		}, "QEMU guest agent is not connected"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			g := newRig(t, 1)
-			g.api.Apply(`
+			f := newRig(t, 1)
+			f.api.Apply(`
 apiVersion: kubevirt.io/v1
 kind: VirtualMachineInstance
 metadata: {namespace: ns, name: vm0, uid: uid-vm0, labels: {kubevirt.io/nodeName: here}}
@@ -143,12 +143,12 @@ status:
   - {name: red, infoSource: multus-status, podInterfaceName: podb1f51a511f1}
   - {mac: "02:42:00:00:00:01", interfaceName: br0, ipAddress: 172.17.0.1, ipAddresses: [172.17.0.1], infoSource: guest-agent}
 `)
-			f := libvirttest.New("ns_" + vmName(0))
-			c.change(f)
-			defer f.Drop()
-			r, stop := g.start(t, Observe, func(r *Reporter) {
+			libvirt := libvirttest.New("ns_" + vmName(0))
+			c.change(libvirt)
+			defer libvirt.Drop()
+			r, stop := f.start(t, Observe, func(r *Reporter) {
 				r.dial = func(string) func(context.Context) (net.Conn, error) {
-					return func(context.Context) (net.Conn, error) { return f.Dial(), nil }
+					return func(context.Context) (net.Conn, error) { return libvirt.Dial(), nil }
 				}
 			})
 			defer stop()

@@ -154,21 +154,21 @@ func (r *Reporter) reconcile(ctx context.Context, key string, watchers *sync.Wai
 	if vmi != nil && !vmi.IsFinal() {
 		pod, ok = r.launcher(vmi)
 	}
-	w := r.track(ctx, key, vmi, pod, ok, watchers)
+	vm := r.track(ctx, key, vmi, pod, ok, watchers)
 	if !ok {
 		r.awaitPod(key, vmi)
 	}
-	if w == nil {
+	if vm == nil {
 		return nil
 	}
-	v := r.evaluate(vmi, pod, w)
-	r.trackTaps(ctx, key, vmi, w, &v, watchers)
-	r.trackProblems(ctx, key, vmi, w, &v)
+	v := r.evaluate(vmi, pod, vm)
+	r.trackTaps(ctx, key, vmi, vm, &v, watchers)
+	r.trackProblems(ctx, key, vmi, vm, &v)
 	switch {
 	case r.cfg.Mode == Publish && v.source.Domain != nil:
-		return r.publish(ctx, key, vmi, w, v.interfaces)
+		return r.publish(ctx, key, vmi, vm, v.interfaces)
 	case r.cfg.Mode == Report && !v.source.Initial() && vmi.DeletionTimestamp == nil:
-		return r.syncReport(ctx, key, vmi, w, &v)
+		return r.syncReport(ctx, key, vmi, vm, &v)
 	}
 	return nil
 }
@@ -222,21 +222,21 @@ func (r *Reporter) track(ctx context.Context, key string, vmi *v1.VirtualMachine
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	w := r.vms[key]
-	if w != nil && vmi != nil && w.uid == string(vmi.UID) && w.pod == pod.UID {
+	vm := r.vms[key]
+	if vm != nil && vmi != nil && vm.uid == string(vmi.UID) && vm.pod == pod.UID {
 		if run {
-			w.watcher.SetFrozen(frozen(vmi))
-			w.followStatus(vmi)
+			vm.watcher.SetFrozen(frozen(vmi))
+			vm.followStatus(vmi)
 		}
-		return w
+		return vm
 	}
-	if w != nil {
-		w.stop()
-		for _, l := range w.listeners {
+	if vm != nil {
+		vm.stop()
+		for _, l := range vm.listeners {
 			l.stop()
 		}
 		delete(r.vms, key)
-		delete(r.byPod, w.pod)
+		delete(r.byPod, vm.pod)
 	}
 	if vmi == nil {
 		return nil
@@ -271,12 +271,12 @@ func (r *Reporter) track(ctx context.Context, key string, vmi *v1.VirtualMachine
 
 // followStatus polls the guest when KubeVirt lists the first address of a NIC. Both poll ever less often, so KubeVirt
 // can see a late address minutes before the watcher would.
-func (w *trackedVM) followStatus(vmi *v1.VirtualMachineInstance) {
+func (vm *trackedVM) followStatus(vmi *v1.VirtualMachineInstance) {
 	addressed := addressedNICs(vmi)
-	if addressed > w.addressed && w.snapshot.Domain != nil && w.snapshot.NICsWithoutAddress() > 0 {
-		w.watcher.Poke()
+	if addressed > vm.addressed && vm.snapshot.Domain != nil && vm.snapshot.NICsWithoutAddress() > 0 {
+		vm.watcher.Poke()
 	}
-	w.addressed = addressed
+	vm.addressed = addressed
 }
 
 // addressedNICs counts the interfaces of the spec for which a VMI's status has an address.
@@ -323,14 +323,14 @@ func (r *Reporter) VMIs() []snapshot.VM {
 func (r *Reporter) Counts() (differing, unreadable, watched int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, w := range r.vms {
-		if w.problems.lasting(reasonDiffers) {
+	for _, vm := range r.vms {
+		if vm.problems.lasting(reasonDiffers) {
 			differing++
 		}
-		if w.problems.lasting(reasonUnreadable) {
+		if vm.problems.lasting(reasonUnreadable) {
 			unreadable++
 		}
-		if w.watcher != nil {
+		if vm.watcher != nil {
 			watched++
 		}
 	}

@@ -68,24 +68,24 @@ func (n *node) knows(planner.PodRef) applier.PodState {
 	return n.pod
 }
 
-func (n *node) Do(_ context.Context, host string, o apply.Request) (apply.Response, error) {
+func (n *node) Do(_ context.Context, host string, req apply.Request) (apply.Response, error) {
 	n.mu.Lock()
 	n.at++
 	n.most = max(n.most, n.at)
 	if host != "host" {
 		n.requests = append(n.requests, "on "+host)
 	}
-	n.requests = append(n.requests, string(o.Key)+" "+time.Since(n.begin).String())
+	n.requests = append(n.requests, string(req.Key)+" "+time.Since(n.begin).String())
 	n.mu.Unlock()
 	time.Sleep(time.Second)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.at--
-	answer, err := n.answer(o)
-	if err == nil && answer.Outcome == apply.Done {
-		delete(n.records, o.Key)
+	res, err := n.answer(req)
+	if err == nil && res.Outcome == apply.Done {
+		delete(n.records, req.Key)
 	}
-	return answer, err
+	return res, err
 }
 
 func done(apply.Request) (apply.Response, error) { return apply.Response{Outcome: apply.Done}, nil }
@@ -194,11 +194,11 @@ func TestNothingBeforeTheRecordsAreRead(t *testing.T) {
 func TestCleanupBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(applier.PodUnknown, true, "a-eth0", "b-eth0")
-		n.answer = func(o apply.Request) (apply.Response, error) {
-			if o.Key == "a-eth0" {
+		n.answer = func(req apply.Request) (apply.Response, error) {
+			if req.Key == "a-eth0" {
 				return apply.Response{}, errors.New("busy (code 16)")
 			}
-			return done(o)
+			return done(req)
 		}
 		counts := run(t, n, time.Hour, nil)
 		want := []string{
@@ -241,8 +241,8 @@ func TestPlugin(t *testing.T) {
 	write(p.Conf, `{"name":"weft","cniVersion":"1.1.0","plugins":[{"type":"weft-cni","stateDir":"/s"}]}`)
 	fails("no such file")
 	write(p.Binary, "#!/bin/sh\ncat > "+dir+"/order; echo '{\"version\":1,\"outcome\":\"kept\",\"reason\":\"'$1'\"}'\n")
-	answer, err := p.Do(t.Context(), host, order)
-	if diff := cmp.Diff(apply.Response{Version: 1, Outcome: apply.Kept, Reason: "apply"}, answer); err != nil || diff != "" {
+	res, err := p.Do(t.Context(), host, order)
+	if diff := cmp.Diff(apply.Response{Version: 1, Outcome: apply.Kept, Reason: "apply"}, res); err != nil || diff != "" {
 		t.Error(err, diff)
 	}
 	if a, err := p.Do(t.Context(), "net:[1] mnt:[2]", order); err != nil || a.Outcome != apply.Unsure {

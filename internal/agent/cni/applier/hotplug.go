@@ -61,16 +61,16 @@ func (a *Applier) RunHotPlug(ctx context.Context) error {
 func (a *Applier) reconcilePods(ctx context.Context) {
 	present := map[recordID]bool{}
 	for _, s := range recordwatch.NewestByPod(a.opts.Records.Sandboxes()) {
-		n := recordID{s.Key, s.Begun}
-		present[n] = true
+		id := recordID{s.Key, s.Begun}
+		present[id] = true
 		if ctx.Err() != nil || !s.Finished || s.Undoing || s.Body.Host == "" {
 			continue
 		}
 		if req, ok := a.opts.Requested(s.Pod()); ok {
-			a.reconcilePod(ctx, n, s, req)
+			a.reconcilePod(ctx, id, s, req)
 		}
 	}
-	maps.DeleteFunc(a.pods, func(n recordID, _ *plugState) bool { return !present[n] && ctx.Err() == nil })
+	maps.DeleteFunc(a.pods, func(id recordID, _ *plugState) bool { return !present[id] && ctx.Err() == nil })
 }
 
 func (a *Applier) reconcilePod(ctx context.Context, id recordID, s *recordwatch.Sandbox, req Request) {
@@ -128,18 +128,18 @@ func matches(s *recordwatch.Sandbox, req Request) bool {
 
 // plug applies one pod's annotation and emits events for changes that could not be made.
 func (a *Applier) plug(ctx context.Context, s *recordwatch.Sandbox, p *plugState, req Request) {
-	answer, err := a.opts.Runner.Do(ctx, s.Body.Host, apply.Request{Task: apply.Plug, Key: s.Key, Begun: s.Begun, Launcher: req.Launcher})
+	res, err := a.opts.Runner.Do(ctx, s.Body.Host, apply.Request{Task: apply.Plug, Key: s.Key, Begun: s.Begun, Launcher: req.Launcher})
 	if ctx.Err() != nil {
 		return // the next agent retries
 	}
 
-	outcome, reason := string(answer.Outcome), answer.Reason
+	outcome, reason := string(res.Outcome), res.Reason
 	switch {
 	case err != nil:
 		outcome, reason = "failed", err.Error()
-	case len(answer.Failed) > 0:
-		outcome, reason = "failed", strings.Join(answer.Failed, "; ")
-	case answer.Outcome == apply.Unsure:
+	case len(res.Failed) > 0:
+		outcome, reason = "failed", strings.Join(res.Failed, "; ")
+	case res.Outcome == apply.Unsure:
 		a.warnDisabled(s, p, req, "the agent cannot enter the host's namespaces, which cni.hotPlug requires. "+
 			"Recreate the pod, or enable hot-plug (Helm: upkeep.hotPlug; kustomize: the upkeep component).")
 	}
@@ -149,19 +149,19 @@ func (a *Applier) plug(ctx context.Context, s *recordwatch.Sandbox, p *plugState
 	a.mu.Unlock()
 
 	pod := s.PodNamespace + "/" + s.PodName
-	if len(answer.Attached)+len(answer.Detached) > 0 {
-		a.log.Info("updated the networks of a running pod", "pod", pod, "attached", answer.Attached, "detached", answer.Detached)
+	if len(res.Attached)+len(res.Detached) > 0 {
+		a.log.Info("updated the networks of a running pod", "pod", pod, "attached", res.Attached, "detached", res.Detached)
 	}
-	if len(answer.Changed) > 0 {
-		a.opts.Emit(s.Pod(), planner.Event{Reason: planner.ReasonQuestioned, Message: bounded(strings.Join(answer.Changed, "; "))})
+	if len(res.Changed) > 0 {
+		a.opts.Emit(s.Pod(), planner.Event{Reason: planner.ReasonQuestioned, Message: bounded(strings.Join(res.Changed, "; "))})
 	}
 
 	if outcome == string(apply.Done) || outcome == string(apply.Gone) {
 		p.backoff = backoff{}
 		return
 	}
-	if len(answer.Failed) > 0 || err != nil {
-		a.opts.Emit(s.Pod(), planner.Event{Reason: planner.ReasonFailed, Message: bounded(reason), Detail: answer.Detail})
+	if len(res.Failed) > 0 || err != nil {
+		a.opts.Emit(s.Pod(), planner.Event{Reason: planner.ReasonFailed, Message: bounded(reason), Detail: res.Detail})
 	}
 	if isNew := p.postpone(outcome, reason); isNew {
 		a.log.Warn("cannot apply the networks annotation to a running pod; retrying", "pod", pod, "outcome", outcome, "reason", reason)

@@ -67,11 +67,11 @@ func (r *runner) Sandboxes() []*recordwatch.Sandbox {
 	return append([]*recordwatch.Sandbox{r.sandbox}, r.others...)
 }
 
-func (r *runner) Do(_ context.Context, host string, o apply.Request) (apply.Response, error) {
+func (r *runner) Do(_ context.Context, host string, req apply.Request) (apply.Response, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	at := string(o.Task) + " " + time.Since(r.begin).String()
-	if host != "host" || o.Key != "c-eth0" || !o.Begun.Equal(time.Unix(1, 0)) {
+	at := string(req.Task) + " " + time.Since(r.begin).String()
+	if host != "host" || req.Key != "c-eth0" || !req.Begun.Equal(time.Unix(1, 0)) {
 		at += " of another"
 	}
 	r.requests = append(r.requests, at)

@@ -52,12 +52,12 @@ func (d *orphanDetector) candidates(now time.Time, all []observation) []observat
 		if s.Pod != PodMissing && !superseded {
 			continue
 		}
-		me := recordID{s.Key, s.Begun}
-		first, seen := d.since[me]
+		id := recordID{s.Key, s.Begun}
+		first, seen := d.since[id]
 		if !seen || now.Before(first) {
 			first = now
 		}
-		since[me] = first
+		since[id] = first
 		if now.Sub(first) >= orphanGrace {
 			candidates = append(candidates, s)
 		}

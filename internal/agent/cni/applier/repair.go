@@ -103,7 +103,7 @@ func (a *Applier) repair(ctx context.Context, l linkwatch.Loss, state *repairSta
 	if link := l.Attachment.Link; link != nil {
 		lost.Index = link.Index
 	}
-	answer, err := a.opts.Runner.Do(ctx, s.Body.Host, apply.Request{Task: apply.Repair, Key: s.Key, Begun: s.Begun, Lost: lost})
+	res, err := a.opts.Runner.Do(ctx, s.Body.Host, apply.Request{Task: apply.Repair, Key: s.Key, Begun: s.Begun, Lost: lost})
 	state.until = time.Now().Add(wake.Backoff{Min: minRepairBackoff, Max: maxBackoff}.Delay(state.tries))
 	state.tries++
 	var reason string
@@ -112,14 +112,14 @@ func (a *Applier) repair(ctx context.Context, l linkwatch.Loss, state *repairSta
 		return // the next agent retries
 	case err != nil:
 		reason = err.Error()
-	case answer.Outcome == apply.Unsure:
+	case res.Outcome == apply.Unsure:
 		reason = "the agent cannot enter the host's namespaces. Recreate the pod, or enable hot-plug (Helm: upkeep.hotPlug; kustomize: the upkeep component)."
 	default:
-		reason = strings.Join(answer.Failed, "; ")
+		reason = strings.Join(res.Failed, "; ")
 	}
 	if reason != "" && reason != state.reason {
 		a.log.Warn("cannot restore a lost interface; retrying", "pod", s.PodNamespace+"/"+s.PodName, "reason", reason)
-		detail := answer.Detail.Or(cause.Detail{Cause: cause.InterfaceLost})
+		detail := res.Detail.Or(cause.Detail{Cause: cause.InterfaceLost})
 		a.opts.Emit(s.Pod(), l.Event(planner.ReasonFailed, "cannot restore the lost interface: "+reason, detail))
 	}
 	state.reason = reason

@@ -59,17 +59,17 @@ func (a *Applier) replaceWaiter(ctx context.Context, w waiter.Abandoned, retry *
 	}
 	s := sandboxes[i]
 	pod := s.PodNamespace + "/" + s.PodName
-	answer, err := a.opts.Runner.Do(ctx, s.Body.Host, apply.Request{Task: apply.Unsilence, Key: s.Key, Begun: s.Begun, Silent: w.IfNames})
+	res, err := a.opts.Runner.Do(ctx, s.Body.Host, apply.Request{Task: apply.Unsilence, Key: s.Key, Begun: s.Begun, Silent: w.IfNames})
 	var why string
 	switch {
-	case ctx.Err() != nil, answer.Outcome == apply.Busy:
+	case ctx.Err() != nil, res.Outcome == apply.Busy:
 		return false
 	case err != nil:
 		why = err.Error()
-	case answer.Outcome == apply.Unsure:
+	case res.Outcome == apply.Unsure:
 		why = "it cannot enter the host's namespaces"
 	default:
-		a.log.Info("handled a killed process that waited for a migrating VM", "pod", pod, "outcome", string(answer.Outcome))
+		a.log.Info("handled a killed process that waited for a migrating VM", "pod", pod, "outcome", string(res.Outcome))
 		return true
 	}
 	if isNew := retry.postpone(ReasonVMCutOff, why); isNew {

@@ -110,25 +110,25 @@ func TestInstallFails(t *testing.T) {
 		breakNode func(fixture)
 		want      string
 	}{
-		"binDir is missing":     {func(o fixture) { must(o.T, os.Remove(o.BinDir)) }, "mount that at the same path"},
-		"binDir is a file":      {func(o fixture) { o.BinDir = o.Source }, "is not a directory"},
-		"binDir is not a path":  {func(o fixture) { o.BinDir = "bin" }, "binDir"},
-		"source is missing":     {func(o fixture) { must(o.T, os.Remove(o.Source)) }, "cannot read weft-cni"},
-		"source is empty":       {func(o fixture) { must(o.T, os.Truncate(o.Source, 0)) }, "is empty"},
-		"source is a directory": {func(o fixture) { o.Source = o.BinDir }, "not a regular file"},
-		"no source beside us":   {func(o fixture) { o.Source = "" }, "weft-cni"},
-		"plugin is a directory": {func(o fixture) { must(o.T, os.Mkdir(o.BinDir+"/weft-cni", 0o755)) }, "binDir: "},
-		"read-only": {func(o fixture) {
-			kerneltest.Need(o.T)
-			must(o.T, syscall.Mount(o.BinDir, o.BinDir, "", syscall.MS_BIND, ""))
-			o.Cleanup(func() { _ = syscall.Unmount(o.BinDir, syscall.MNT_DETACH) })
-			must(o.T, syscall.Mount("", o.BinDir, "", syscall.MS_BIND|syscall.MS_REMOUNT|syscall.MS_RDONLY, ""))
+		"binDir is missing":     {func(f fixture) { must(f.T, os.Remove(f.BinDir)) }, "mount that at the same path"},
+		"binDir is a file":      {func(f fixture) { f.BinDir = f.Source }, "is not a directory"},
+		"binDir is not a path":  {func(f fixture) { f.BinDir = "bin" }, "binDir"},
+		"source is missing":     {func(f fixture) { must(f.T, os.Remove(f.Source)) }, "cannot read weft-cni"},
+		"source is empty":       {func(f fixture) { must(f.T, os.Truncate(f.Source, 0)) }, "is empty"},
+		"source is a directory": {func(f fixture) { f.Source = f.BinDir }, "not a regular file"},
+		"no source beside us":   {func(f fixture) { f.Source = "" }, "weft-cni"},
+		"plugin is a directory": {func(f fixture) { must(f.T, os.Mkdir(f.BinDir+"/weft-cni", 0o755)) }, "binDir: "},
+		"read-only": {func(f fixture) {
+			kerneltest.Need(f.T)
+			must(f.T, syscall.Mount(f.BinDir, f.BinDir, "", syscall.MS_BIND, ""))
+			f.Cleanup(func() { _ = syscall.Unmount(f.BinDir, syscall.MNT_DETACH) })
+			must(f.T, syscall.Mount("", f.BinDir, "", syscall.MS_BIND|syscall.MS_REMOUNT|syscall.MS_RDONLY, ""))
 		}, "must be mounted for writing"},
-		"full": {func(o fixture) {
-			kerneltest.Need(o.T)
-			must(o.T, syscall.Mount("tmpfs", o.BinDir, "tmpfs", 0, "size=16k"))
-			o.Cleanup(func() { _ = syscall.Unmount(o.BinDir, syscall.MNT_DETACH) })
-			must(o.T, os.WriteFile(o.Source, make([]byte, 1<<20), 0o755))
+		"full": {func(f fixture) {
+			kerneltest.Need(f.T)
+			must(f.T, syscall.Mount("tmpfs", f.BinDir, "tmpfs", 0, "size=16k"))
+			f.Cleanup(func() { _ = syscall.Unmount(f.BinDir, syscall.MNT_DETACH) })
+			must(f.T, os.WriteFile(f.Source, make([]byte, 1<<20), 0o755))
 		}, "no space left"},
 	}
 	for name, test := range tests {

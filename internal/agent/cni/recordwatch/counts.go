@@ -39,24 +39,24 @@ func (o *Observer) Counts() Counts {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
 	c.Records = len(o.views)
-	for _, s := range o.views {
+	for _, view := range o.views {
 		switch {
-		case s.empty:
+		case view.empty:
 			c.Placeholders++
-		case s.unreadable != nil && s.unreadable.Newer:
+		case view.unreadable != nil && view.unreadable.Newer:
 			c.Newer++
-		case s.unreadable != nil:
+		case view.unreadable != nil:
 			c.Corrupt++
-		case s.sandbox.Dead:
+		case view.sandbox.Dead:
 			c.Dead++
-		case s.sandbox.Undoing:
+		case view.sandbox.Undoing:
 			c.Undoing++
-		case s.sandbox.Finished:
+		case view.sandbox.Finished:
 			c.Finished++
 		default:
 			c.HalfDone++
 		}
-		if s.sandbox != nil && s.sandbox.Torn {
+		if view.sandbox != nil && view.sandbox.Torn {
 			c.Torn++
 		}
 	}

@@ -137,9 +137,9 @@ func (o *Observer) Sandboxes() []*Sandbox {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
 	all := make([]*Sandbox, 0, len(o.views))
-	for _, s := range o.views {
-		if s.sandbox != nil {
-			all = append(all, s.sandbox)
+	for _, view := range o.views {
+		if view.sandbox != nil {
+			all = append(all, view.sandbox)
 		}
 	}
 	slices.SortFunc(all, func(a, b *Sandbox) int { return compareKeys(a.Key, b.Key) })
@@ -166,9 +166,9 @@ func (o *Observer) Unreadable() []Unreadable {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
 	var all []Unreadable
-	for _, s := range o.views {
-		if s.unreadable != nil {
-			all = append(all, *s.unreadable)
+	for _, view := range o.views {
+		if view.unreadable != nil {
+			all = append(all, *view.unreadable)
 		}
 	}
 	slices.SortFunc(all, func(a, b Unreadable) int { return compareKeys(a.Key, b.Key) })
@@ -189,11 +189,11 @@ func (o *Observer) Refresh(ctx context.Context, key journal.Key) (*Sandbox, erro
 		return nil, fmt.Errorf("read record %s: %w", key, context.Cause(ctx))
 	}
 	select {
-	case s := <-q.answer:
-		if s.unreadable != nil {
-			return nil, s.unreadable.Err
+	case view := <-q.answer:
+		if view.unreadable != nil {
+			return nil, view.unreadable.Err
 		}
-		return s.sandbox, nil
+		return view.sandbox, nil
 	case <-o.ended:
 		return nil, errStopped
 	case <-ctx.Done():

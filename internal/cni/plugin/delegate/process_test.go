@@ -62,14 +62,14 @@ func runCaller(text string) error {
 }
 
 // startCaller starts that process and returns its first plugin's group.
-func startCaller(t *testing.T, b *fixture, lock string) (*exec.Cmd, delegate.Group) {
+func startCaller(t *testing.T, f *fixture, lock string) (*exec.Cmd, delegate.Group) {
 	t.Helper()
-	b.call.Started = nil
+	f.call.Started = nil
 	text, err := json.Marshal(struct {
 		Lock string
 		Call any
 	}{lock, map[string]any{
-		"Network": b.call.Network, "ContainerID": b.call.ContainerID, "Netns": b.call.Netns, "IfName": b.call.IfName, "Path": b.call.Path,
+		"Network": f.call.Network, "ContainerID": f.call.ContainerID, "Netns": f.call.Netns, "IfName": f.call.IfName, "Path": f.call.Path,
 	}})
 	if err != nil {
 		t.Fatal(err)
@@ -135,12 +135,12 @@ func free(t *testing.T, f *os.File) bool {
 
 // At the deadline the plugin is killed, and so is the child that it had started.
 func TestDeadlineKillsTheGroup(t *testing.T) {
-	b := newFixture(t, "1.0.0", `"type":"pa","child":{"ADD":"1m"},"sleep":{"ADD":"1m"}`)
+	f := newFixture(t, "1.0.0", `"type":"pa","child":{"ADD":"1m"},"sleep":{"ADD":"1m"}`)
 	var group delegate.Group
-	b.call.Started = func(_ int, g delegate.Group) { group = g }
+	f.call.Started = func(_ int, g delegate.Group) { group = g }
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	_, err := runner(nil).Add(ctx, b.call)
+	_, err := runner(nil).Add(ctx, f.call)
 	e := chainError(t, err)
 	if e.Code != 104 || !errors.Is(err, context.DeadlineExceeded) || e.Msg != "killed with its process group: context deadline exceeded" {
 		t.Errorf("error %d %q", e.Code, e.Msg)
@@ -170,32 +170,32 @@ func anyAlive(t *testing.T, group int) bool {
 }
 
 func TestCancelledRunsNothing(t *testing.T) {
-	b := newFixture(t, "1.0.0", `"type":"pa"`)
+	f := newFixture(t, "1.0.0", `"type":"pa"`)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := runner(nil).Add(ctx, b.call); !errors.Is(err, context.Canceled) {
+	if _, err := runner(nil).Add(ctx, f.call); !errors.Is(err, context.Canceled) {
 		t.Errorf("error %v, want context.Canceled", err)
 	}
-	b.wantOrder()
+	f.wantOrder()
 }
 
 // If Admit fails, the started plugin never receives its configuration.
 func TestNotAdmitted(t *testing.T) {
-	b := newFixture(t, "1.0.0", `"type":"pa"`, `"type":"pb"`)
+	f := newFixture(t, "1.0.0", `"type":"pa"`, `"type":"pb"`)
 	full := errors.New("no room")
 	var order []string
-	b.call.Started = func(plugin int, _ delegate.Group) { order = append(order, fmt.Sprint("started ", plugin)) }
-	b.call.Admit = func(plugin int) error {
+	f.call.Started = func(plugin int, _ delegate.Group) { order = append(order, fmt.Sprint("started ", plugin)) }
+	f.call.Admit = func(plugin int) error {
 		order = append(order, fmt.Sprint("admit ", plugin))
 		if plugin == 1 {
 			return full
 		}
 		return nil
 	}
-	if _, err := runner(nil).Add(t.Context(), b.call); !errors.Is(err, full) {
+	if _, err := runner(nil).Add(t.Context(), f.call); !errors.Is(err, full) {
 		t.Errorf("error %v", err)
 	}
-	b.wantOrder("pa ADD")
+	f.wantOrder("pa ADD")
 	if want := []string{"started 0", "admit 0", "started 1", "admit 1"}; !slices.Equal(order, want) {
 		t.Errorf("order %q", order)
 	}
@@ -203,15 +203,15 @@ func TestNotAdmitted(t *testing.T) {
 
 // A daemon that keeps a plugin's pipes open does not block the result and is not killed.
 func TestChildHoldsThePipes(t *testing.T) {
-	b := newFixture(t, "1.0.0", `"type":"pa","child":{"ADD":"1m"}`)
-	out, err := runner(nil).Add(t.Context(), b.call)
+	f := newFixture(t, "1.0.0", `"type":"pa","child":{"ADD":"1m"}`)
+	out, err := runner(nil).Add(t.Context(), f.call)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if raw, err := out.Bytes(); err != nil || strings.TrimSpace(string(raw)) != `{"cniVersion":"1.0.0"}` {
 		t.Errorf("result %q, %v", raw, err)
 	}
-	child := b.records(true)[0].Child
+	child := f.records(true)[0].Child
 	if !alive(child) {
 		t.Errorf("child %d was killed", child)
 	}
@@ -222,8 +222,8 @@ func TestChildHoldsThePipes(t *testing.T) {
 
 // A binary that is still being written is retried.
 func TestBusyBinary(t *testing.T) {
-	b := newFixture(t, "1.0.0", `"type":"pa"`)
-	binary := filepath.Join(b.dir, "pa")
+	f := newFixture(t, "1.0.0", `"type":"pa"`)
+	binary := filepath.Join(f.dir, "pa")
 	data, err := os.ReadFile(binary)
 	if err != nil {
 		t.Fatal(err)
@@ -240,18 +240,18 @@ func TestBusyBinary(t *testing.T) {
 	}
 	timer := time.AfterFunc(50*time.Millisecond, func() { _ = w.Close() })
 	defer timer.Stop()
-	if _, err := runner(nil).Add(t.Context(), b.call); err != nil {
+	if _, err := runner(nil).Add(t.Context(), f.call); err != nil {
 		t.Error(err)
 	}
 }
 
 // A delegate keeps the lock after weft-cni is killed, until KillGroups kills it and its children.
 func TestLockOutlivesTheCaller(t *testing.T) {
-	b := newFixture(t, "1.0.0", `"type":"pa","detail":true,"sleep":{"ADD":"1m"},"child":{"ADD":"1m"}`)
+	f := newFixture(t, "1.0.0", `"type":"pa","detail":true,"sleep":{"ADD":"1m"},"child":{"ADD":"1m"}`)
 	lock := lockFile(t)
-	cmd, g := startCaller(t, b, lock.Name())
-	eventually.True(t, "the delegate has started", func() bool { return len(b.records(false)) == 1 })
-	call := b.records(false)[0]
+	cmd, g := startCaller(t, f, lock.Name())
+	eventually.True(t, "the delegate has started", func() bool { return len(f.records(false)) == 1 })
+	call := f.records(false)[0]
 	if call.PID != g.ID {
 		t.Errorf("group %d, want the delegate's own, %d", g.ID, call.PID)
 	}
@@ -286,11 +286,11 @@ func TestLockOutlivesTheCaller(t *testing.T) {
 func TestKillGroupWithoutLeader(t *testing.T) {
 	for _, session := range []bool{false, true} {
 		t.Run(fmt.Sprintf("session %v", session), func(t *testing.T) {
-			b := newFixture(t, "1.0.0", fmt.Sprintf(`"type":"pa","child":{"ADD":"1m"},"session":%v`, session), `"type":"pb","sleep":{"ADD":"1m"}`)
+			f := newFixture(t, "1.0.0", fmt.Sprintf(`"type":"pa","child":{"ADD":"1m"},"session":%v`, session), `"type":"pb","sleep":{"ADD":"1m"}`)
 			lock := lockFile(t)
-			cmd, g := startCaller(t, b, lock.Name())
-			eventually.True(t, "the second delegate has started", func() bool { return len(b.records(false)) == 2 })
-			child := b.records(true)[0].Child
+			cmd, g := startCaller(t, f, lock.Name())
+			eventually.True(t, "the second delegate has started", func() bool { return len(f.records(false)) == 2 })
+			child := f.records(true)[0].Child
 			if err := cmd.Process.Kill(); err != nil {
 				t.Fatal(err)
 			}
@@ -302,7 +302,7 @@ func TestKillGroupWithoutLeader(t *testing.T) {
 			if err := delegate.KillGroups(t.Context(), lock, g); err != nil {
 				t.Fatal(err)
 			}
-			if alive(child) || alive(b.records(false)[1].PID) || !free(t, lock) {
+			if alive(child) || alive(f.records(false)[1].PID) || !free(t, lock) {
 				t.Error("something was left")
 			}
 		})
@@ -355,13 +355,13 @@ func TestKillGroupSparesOthers(t *testing.T) {
 		}
 	})
 	t.Run("a group without leader and lock", func(t *testing.T) {
-		b := newFixture(t, "1.0.0", `"type":"pa","child":{"ADD":"1m"}`)
+		f := newFixture(t, "1.0.0", `"type":"pa","child":{"ADD":"1m"}`)
 		var g delegate.Group
-		b.call.Started = func(_ int, started delegate.Group) { g = started }
-		if _, err := runner(nil).Add(t.Context(), b.call); err != nil {
+		f.call.Started = func(_ int, started delegate.Group) { g = started }
+		if _, err := runner(nil).Add(t.Context(), f.call); err != nil {
 			t.Fatal(err)
 		}
-		child := b.records(true)[0].Child
+		child := f.records(true)[0].Child
 		if err := delegate.KillGroups(t.Context(), lock, g); err != nil {
 			t.Fatal(err)
 		}

@@ -77,11 +77,11 @@ func Load(cniDir, containerID, ifName string) ([]Attachment, error) {
 			errs = append(errs, err)
 			continue
 		}
-		c, ok := readResultFile(root, resultName(&a, containerID))
+		f, ok := readResultFile(root, resultName(&a, containerID))
 		if ok {
-			a.apply(&c)
+			a.apply(&f)
 		}
-		a.restorePlugins(e.Plugins, c.Config)
+		a.restorePlugins(e.Plugins, f.Config)
 		found = append(found, a)
 	}
 
@@ -193,14 +193,14 @@ func readResultFile(root *os.Root, name string) (resultFile, bool) {
 }
 
 func decodeResultFile(data []byte) (resultFile, bool) {
-	var c resultFile
-	if err := json.Unmarshal(data, &c); err != nil {
+	var f resultFile
+	if err := json.Unmarshal(data, &f); err != nil {
 		return resultFile{}, false
 	}
-	if c.Kind == "" && len(c.Result) == 0 && isObject(data) {
+	if f.Kind == "" && len(f.Result) == 0 && isObject(data) {
 		return resultFile{Result: data}, true // before libcni 0.8 the file was the result itself
 	}
-	return c, c.Kind == cacheKind
+	return f, f.Kind == cacheKind
 }
 
 func isObject(raw []byte) bool {
@@ -246,7 +246,7 @@ func resultNames(root *os.Root, containerID string) ([]string, error) {
 			continue
 		}
 		name = path.Join(resultsDir, name)
-		if c, ok := readResultFile(root, name); ok && c.Kind != "" && c.ContainerID != containerID {
+		if f, ok := readResultFile(root, name); ok && f.Kind != "" && f.ContainerID != containerID {
 			continue
 		}
 		names = append(names, name)
@@ -262,20 +262,20 @@ func addResults(known []Attachment, root *os.Root, containerID, ifName string) (
 	errs := []error{err}
 	var found []Attachment
 	for _, name := range names {
-		c, ok := readResultFile(root, name)
-		if !ok || c.Kind == "" || selection.InterfaceName(c.IfName) != nil ||
-			slices.ContainsFunc(slices.Concat(known, found), func(a Attachment) bool { return a.IfName == c.IfName }) {
+		f, ok := readResultFile(root, name)
+		if !ok || f.Kind == "" || selection.InterfaceName(f.IfName) != nil ||
+			slices.ContainsFunc(slices.Concat(known, found), func(a Attachment) bool { return a.IfName == f.IfName }) {
 			continue
 		}
-		network, err := netconf.ParseNetwork(c.Config, "result file "+name)
+		network, err := netconf.ParseNetwork(f.Config, "result file "+name)
 		if err != nil {
 			errs = append(errs, err)
 			continue
 		}
 		a := Attachment{Attachment: plan.Attachment{
-			Network: network.Name, IfName: c.IfName, Default: c.IfName == ifName, Conf: network,
+			Network: network.Name, IfName: f.IfName, Default: f.IfName == ifName, Conf: network,
 		}}
-		a.apply(&c)
+		a.apply(&f)
 		if a.Default {
 			known = slices.Insert(known, 0, a)
 		} else {

@@ -399,8 +399,8 @@ func FuzzParse(f *testing.F) {
 			if err != nil {
 				continue
 			}
-			if c, ok := decodeResultFile(cache); ok {
-				a.apply(&c)
+			if f, ok := decodeResultFile(cache); ok {
+				a.apply(&f)
 			}
 			got = append(got, a)
 		}

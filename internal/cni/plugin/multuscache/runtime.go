@@ -38,9 +38,9 @@ func RuntimeAdds(dir, podUID string) ([]RuntimeAdd, error) {
 	}
 	var adds []RuntimeAdd
 	for _, e := range entries {
-		c, ok := readResultFile(root, e.Name())
-		if ok && c.IfName != "lo" && slices.Contains(c.Args, [2]string{"K8S_POD_UID", podUID}) {
-			adds = append(adds, c.runtimeAdd("result file "+e.Name()))
+		f, ok := readResultFile(root, e.Name())
+		if ok && f.IfName != "lo" && slices.Contains(f.Args, [2]string{"K8S_POD_UID", podUID}) {
+			adds = append(adds, f.runtimeAdd("result file "+e.Name()))
 		}
 	}
 	return adds, nil
