@@ -215,25 +215,25 @@ func TestPlanErrors(t *testing.T) {
 		code    cnierr.Code // 0 = a plan
 		text    string
 	}{
-		"unauthorized": {kubetest.Fault{Status: 401}, long, 7, "pod default/web: get pod default/web at URL: server returned 401 Unauthorized: injected failure"},
-		"forbidden":    {kubetest.Fault{Status: 403, Resource: "pods"}, long, 7, "pod default/web: get pod default/web at URL: server returned 403 Forbidden: injected failure"},
+		"unauthorized": {kubetest.Fault{Status: 401}, long, cnierr.Config, "pod default/web: get pod default/web at URL: server returned 401 Unauthorized: injected failure"},
+		"forbidden":    {kubetest.Fault{Status: 403, Resource: "pods"}, long, cnierr.Config, "pod default/web: get pod default/web at URL: server returned 403 Forbidden: injected failure"},
 		"forbidden NAD": {
 			kubetest.Fault{Status: 403, Resource: "network-attachment-definitions"},
-			long, 7,
+			long, cnierr.Config,
 			"NetworkAttachmentDefinition default/neta: get NetworkAttachmentDefinition default/neta at URL: server returned 403 Forbidden",
 		},
-		"no pod":               {kubetest.Fault{Status: 404, Resource: "pods"}, long, 11, "pod default/web: get pod default/web at URL: server returned 404 Not-Found"},
-		"CRD missing":          {kubetest.Fault{Status: 404, Plain: true, Resource: "network-attachment-definitions"}, long, 7, "server returned 404 Not-Found: 404 page"},
-		"conflict":             {kubetest.Fault{Status: 409}, long, 11, "server returned 409 Conflict"},
+		"no pod":               {kubetest.Fault{Status: 404, Resource: "pods"}, long, cnierr.TryLater, "pod default/web: get pod default/web at URL: server returned 404 Not-Found"},
+		"CRD missing":          {kubetest.Fault{Status: 404, Plain: true, Resource: "network-attachment-definitions"}, long, cnierr.Config, "server returned 404 Not-Found: 404 page"},
+		"conflict":             {kubetest.Fault{Status: 409}, long, cnierr.TryLater, "server returned 409 Conflict"},
 		"too many once":        {kubetest.Fault{Status: 429, Times: 1}, long, 0, ""},
-		"too many":             {kubetest.Fault{Status: 429}, short, 11, "timed out; last response: 429 Too Many Requests"},
-		"unavailable":          {kubetest.Fault{Status: 503}, short, 11, "timed out; last response: 503 Service Unavailable"},
-		"unavailable for NADs": {kubetest.Fault{Status: 503, Resource: "network-attachment-definitions"}, short, 11, "NetworkAttachmentDefinition default/neta: "},
+		"too many":             {kubetest.Fault{Status: 429}, short, cnierr.TryLater, "timed out; last response: 429 Too Many Requests"},
+		"unavailable":          {kubetest.Fault{Status: 503}, short, cnierr.TryLater, "timed out; last response: 503 Service Unavailable"},
+		"unavailable for NADs": {kubetest.Fault{Status: 503, Resource: "network-attachment-definitions"}, short, cnierr.TryLater, "NetworkAttachmentDefinition default/neta: "},
 		"unavailable once":     {kubetest.Fault{Status: 503, Times: 1}, long, 0, ""},
-		"hang":                 {kubetest.Fault{Hang: true}, short, 11, "pod default/web: get pod default/web at URL: timed out"},
+		"hang":                 {kubetest.Fault{Hang: true}, short, cnierr.TryLater, "pod default/web: get pod default/web at URL: timed out"},
 		"a slow network":       {kubetest.Fault{Delay: 700 * time.Millisecond}, long, 0, ""},
-		"redirect":             {kubetest.Fault{Redirect: "http://127.0.0.1:1"}, long, 7, `refusing to follow a redirect: 307 to "http://127.0.0.1:1"`},
-		"garbage":              {kubetest.Fault{Body: "<html>"}, long, 11, "unexpected response; check that the address is a Kubernetes API server"},
+		"redirect":             {kubetest.Fault{Redirect: "http://127.0.0.1:1"}, long, cnierr.Config, `refusing to follow a redirect: 307 to "http://127.0.0.1:1"`},
+		"garbage":              {kubetest.Fault{Body: "<html>"}, long, cnierr.TryLater, "unexpected response; check that the address is a Kubernetes API server"},
 		"hung up on once":      {kubetest.Fault{Drop: true, Times: 1}, long, 0, ""},
 		"half a body once":     {kubetest.Fault{Truncate: true, Times: 1}, long, 0, ""},
 	} {
@@ -264,13 +264,13 @@ func TestKubeconfigErrors(t *testing.T) {
 		code cnierr.Code
 		text string
 	}{
-		"exec": {func(_, user map[string]any) { user["exec"] = map[string]any{"command": "x"} }, 7, `: user "u": "exec" is not supported`},
+		"exec": {func(_, user map[string]any) { user["exec"] = map[string]any{"command": "x"} }, cnierr.Config, `: user "u": "exec" is not supported`},
 		"no CA": {
-			func(cluster, _ map[string]any) { delete(cluster, "certificate-authority-data") }, 7,
+			func(cluster, _ map[string]any) { delete(cluster, "certificate-authority-data") }, cnierr.Config,
 			"tls: failed to verify certificate: x509: certificate signed by unknown authority",
 		},
-		"no token file": {func(_, user map[string]any) { user["tokenFile"] = "/none/of" }, 11, "credentials cannot be read: open /none/of: no such file or directory"},
-		"no listener":   {func(cluster, _ map[string]any) { cluster["server"] = gone.URL() }, 11, "connect: connection refused"},
+		"no token file": {func(_, user map[string]any) { user["tokenFile"] = "/none/of" }, cnierr.TryLater, "credentials cannot be read: open /none/of: no such file or directory"},
+		"no listener":   {func(cluster, _ map[string]any) { cluster["server"] = gone.URL() }, cnierr.TryLater, "connect: connection refused"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := start(t, s, s.Kubeconfig(c.edit), nil).plan("web", short)
@@ -278,9 +278,9 @@ func TestKubeconfigErrors(t *testing.T) {
 		})
 	}
 	_, err := start(t, s, "/none/of", nil).plan("web", long)
-	wantError(t, err, 7, "kubeconfig /none/of: open /none/of: no such file or directory")
+	wantError(t, err, cnierr.Config, "kubeconfig /none/of: open /none/of: no such file or directory")
 	_, err = start(t, s, "", nil).plan("web", long)
-	wantError(t, err, 7, "configuration m: kubeconfig: is missing")
+	wantError(t, err, cnierr.Config, "configuration m: kubeconfig: is missing")
 }
 
 // A pod with a different UID is reread once and then rejected. A mirror pod matches its static pod.
@@ -291,16 +291,16 @@ func TestPodUID(t *testing.T) {
 		code        cnierr.Code
 		gets        int
 	}{
-		"another pod":     {another, another, 11, 2},
+		"another pod":     {another, another, cnierr.TryLater, 2},
 		"a recreated pod": {another, pod("web", "neta"), 0, 2},
 		"a mirror pod": {
 			"kind: Pod\nmetadata: {name: web, uid: m1, annotations: {kubernetes.io/config.source: file, kubernetes.io/config.hash: u1}}\n", "", 0, 1,
 		},
 		"another mirror pod": {
-			"kind: Pod\nmetadata: {name: web, uid: m1, annotations: {kubernetes.io/config.source: file, kubernetes.io/config.hash: u2}}\n", "", 11, 2,
+			"kind: Pod\nmetadata: {name: web, uid: m1, annotations: {kubernetes.io/config.source: file, kubernetes.io/config.hash: u2}}\n", "", cnierr.TryLater, 2,
 		},
 		"pod that only claims to be a mirror pod": {
-			"kind: Pod\nmetadata: {name: web, uid: m1, annotations: {kubernetes.io/config.source: api, kubernetes.io/config.hash: u1}}\n", "", 11, 2,
+			"kind: Pod\nmetadata: {name: web, uid: m1, annotations: {kubernetes.io/config.source: api, kubernetes.io/config.hash: u1}}\n", "", cnierr.TryLater, 2,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

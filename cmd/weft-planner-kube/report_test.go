@@ -38,16 +38,16 @@ func TestStatus(t *testing.T) {
 		"unavailable":    {fault: kubetest.Fault{Status: 503, Times: 2}, status: own, patches: 3},
 		"a busy server":  {fault: kubetest.Fault{Status: 429, RetryAfter: 1, Times: 1}, status: own, patches: 2},
 		"a lost answer":  {fault: kubetest.Fault{DropAfter: true, Times: 1}, status: own},
-		"conflicts only": {fault: kubetest.Fault{Status: 409}, timeout: short, code: 11, text: "pod default/web: annotation k8s.v1.cni.cncf.io/network-status: timed out retrying the patch; last error: patch pod default/web at "},
-		"a refusal":      {fault: kubetest.Fault{Status: 422}, code: 11, text: "annotation k8s.v1.cni.cncf.io/network-status: patch pod default/web at ", patches: 3},
-		"forbidden":      {fault: kubetest.Fault{Status: 403}, code: 11, text: "server returned 403 Forbidden", patches: 1},
-		"a hang":         {fault: kubetest.Fault{Hang: true}, timeout: short, code: 11, text: "pod default/web: annotation k8s.v1.cni.cncf.io/network-status: patch pod default/web at ", patches: 1},
+		"conflicts only": {fault: kubetest.Fault{Status: 409}, timeout: short, code: cnierr.TryLater, text: "pod default/web: annotation k8s.v1.cni.cncf.io/network-status: timed out retrying the patch; last error: patch pod default/web at "},
+		"a refusal":      {fault: kubetest.Fault{Status: 422}, code: cnierr.TryLater, text: "annotation k8s.v1.cni.cncf.io/network-status: patch pod default/web at ", patches: 3},
+		"forbidden":      {fault: kubetest.Fault{Status: 403}, code: cnierr.TryLater, text: "server returned 403 Forbidden", patches: 1},
+		"a hang":         {fault: kubetest.Fault{Hang: true}, timeout: short, code: cnierr.TryLater, text: "pod default/web: annotation k8s.v1.cni.cncf.io/network-status: patch pod default/web at ", patches: 1},
 		"a pod that is gone": {
-			change: func(s *kubetest.Server) { s.Delete("pods", "default", "web") }, code: 11, text: "pod default/web: annotation k8s.v1.cni.cncf.io/network-status: patch pod default/web at ", patches: 1,
+			change: func(s *kubetest.Server) { s.Delete("pods", "default", "web") }, code: cnierr.TryLater, text: "pod default/web: annotation k8s.v1.cni.cncf.io/network-status: patch pod default/web at ", patches: 1,
 		},
 		"a recreated pod": {
 			change: func(s *kubetest.Server) { s.Apply(strings.Replace(pod("web", ""), "u1", "u2", 1)) },
-			code:   11, text: `pod default/web: metadata.uid: is "u2", but the sandbox belongs to "u1"`, patches: 1,
+			code:   cnierr.TryLater, text: `pod default/web: metadata.uid: is "u2", but the sandbox belongs to "u1"`, patches: 1,
 		},
 		"another writer": {
 			change: func(s *kubetest.Server) { s.Annotate("default", "web", plan.StatusAnnotation, "["+theirs+"]") },
@@ -144,7 +144,7 @@ func TestEvents(t *testing.T) {
 		"isolation": {"other/netb", nil, event("InvalidNetworks", annotation+
 			`[0]: namespaceIsolation forbids pods in namespace "default" to use networks in "other"; add that namespace to globalNamespaces (now "default") or use a network in the pod's namespace`)},
 		"a failed delegate": {
-			"neta", &protocol.Error{Code: 11, Msg: "network default/neta:\nno addresses left", Details: strings.Repeat("x", 4000)},
+			"neta", &protocol.Error{Code: uint(cnierr.TryLater), Msg: "network default/neta:\nno addresses left", Details: strings.Repeat("x", 4000)},
 			event("FailedAddInterface", "network default/neta: no addresses left; "+strings.Repeat("x", 1024-3-len("network default/neta: no addresses left; "))+"…"),
 		},
 	} {
@@ -182,7 +182,7 @@ func TestAnnotationEvents(t *testing.T) {
 	s.Apply(nads + "---\n" + pod("web", `{"name":"neta"}`) + "---\n" + pod("odd", `[{"name":"neta","colour":"red"}]`))
 	run := start(t, s, s.Kubeconfig(nil), nil)
 	_, err := run.plan("web", long)
-	wantError(t, err, 7, "annotation k8s.v1.cni.cncf.io/networks")
+	wantError(t, err, cnierr.Config, "annotation k8s.v1.cni.cncf.io/networks")
 	eventually.True(t, "the first event", func() bool { return len(s.Events("default")) > 0 })
 	run = start(t, s, s.Kubeconfig(nil), nil)
 	if _, err := run.plan("odd", long); err != nil {
@@ -209,7 +209,7 @@ func TestEventFailuresDoNotBlock(t *testing.T) {
 			s.Inject(f)
 			run := start(t, s, s.Kubeconfig(nil), nil)
 			_, err := run.plan("web", short)
-			wantError(t, err, 7, "does not exist")
+			wantError(t, err, cnierr.Config, "does not exist")
 			eventually.True(t, "the event request", func() bool { return s.Count("create", "events") > 0 })
 			run.end()
 			if s.Count("create", "events") != 1 {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/protocol"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 )
@@ -207,7 +208,7 @@ func (r *rig) wantRolledBack(pod, cause string) {
 	r.t.Helper()
 	_, out := r.cni("ADD", pod, podAnnotations("neta"))
 	var e protocol.Error
-	if err := json.Unmarshal([]byte(out), &e); err != nil || e.Code != 11 || !strings.Contains(out, "network-status") || !strings.Contains(out, cause) {
+	if err := json.Unmarshal([]byte(out), &e); err != nil || e.Code != uint(cnierr.TryLater) || !strings.Contains(out, "network-status") || !strings.Contains(out, cause) {
 		r.t.Errorf("ADD returned %s, want code 11 and %q", out, cause)
 	}
 	if d := cmp.Diff([]string{"pa ADD eth0", "pb ADD net1", "pb DEL net1", "pa DEL eth0"}, r.calls()); d != "" {

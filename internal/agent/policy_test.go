@@ -18,6 +18,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/internal/kube/kubetest"
@@ -226,11 +227,11 @@ func TestRulesOutlastTheAgentAndTheAPIServer(t *testing.T) {
 func (r *policyRig) addFailsOn(pod, networks, text string) {
 	r.t.Helper()
 	var answer struct {
-		Code int
+		Code cnierr.Code
 		Msg  string
 	}
 	_, out := r.cni("ADD", pod, podAnnotations(networks))
-	if json.Unmarshal([]byte(out), &answer) != nil || answer.Code != 11 || !strings.Contains(answer.Msg, text) {
+	if json.Unmarshal([]byte(out), &answer) != nil || answer.Code != cnierr.TryLater || !strings.Contains(answer.Msg, text) {
 		r.t.Fatalf("ADD returned %s, want code 11 and %q", out, text)
 	}
 }

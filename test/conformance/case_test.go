@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/stretchr/testify/assert"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/host/kernel"
 	. "github.com/weftnet/weft/test/conformance"
 )
@@ -51,9 +52,9 @@ type step struct {
 	verb string
 	env  []string
 
-	code  int      // CNI error code; 0 for success
-	words []string // substrings of the error
-	calls []string // delegate calls, such as "pa ADD eth0"
+	code  cnierr.Code // CNI error code; 0 for success
+	words []string    // substrings of the error
+	calls []string    // delegate calls, such as "pa ADD eth0"
 	// gets maps a delegate input, such as "pb ADD net1 runtimeConfig", to its JSON, or "" if absent.
 	gets     map[string]string
 	prints   string // result on stdout
@@ -72,7 +73,7 @@ func add(calls ...string) step { return step{verb: "ADD", calls: calls} }
 
 // refused expects an ADD to fail with code 7 before any plugin runs.
 func refused(words ...string) step {
-	return step{verb: "ADD", code: 7, words: words, calls: []string{}}
+	return step{verb: "ADD", code: cnierr.Config, words: words, calls: []string{}}
 }
 
 func (c testCase) title() string { return strings.TrimSpace(c.number + " " + c.variant) }
@@ -187,7 +188,7 @@ func (c testCase) undo(t *testing.T, r *Rig) {
 
 func (s step) check(t *testing.T, r *Rig, c testCase, o Outcome) {
 	t.Helper()
-	if o.Error.Code != s.code || o.Status != min(s.code, 1) {
+	if o.Error.Code != s.code || o.Status != min(int(s.code), 1) {
 		t.Fatalf("%s returned code %d, want %d\n%s\n%s", s.verb, o.Error.Code, s.code, o.Stdout, o.Stderr)
 	}
 	for _, w := range s.words {

@@ -4,6 +4,7 @@
 package conformance_test
 
 import (
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 	. "github.com/weftnet/weft/test/conformance"
 )
@@ -22,7 +23,7 @@ func failures() []testCase {
 	return []testCase{
 		{
 			number: "B36", nads: failing, networks: new("neta,netf,netc"), steps: []step{{
-				verb: "ADD", code: 11, words: []string{"default/netf", "pool is empty", "10.9.0.0/24"}, event: "FailedAddInterface",
+				verb: "ADD", code: cnierr.TryLater, words: []string{"default/netf", "pool is empty", "10.9.0.0/24"}, event: "FailedAddInterface",
 				calls: []string{ok1, "pb ADD net1", "netf ADD net2", "netf DEL net2", "pb DEL net1", "pa DEL eth0"},
 			}},
 			multus: "answers code 999",
@@ -33,7 +34,7 @@ func failures() []testCase {
 				act: func(r *Rig) {
 					r.API.Inject(kubetest.Fault{Verb: "patch", Resource: "pods", Status: 409})
 				},
-				verb: "ADD", code: 11, words: []string{"pod default/pod-a", "annotation " + StatusAnnotation, "409"}, event: "FailedAddInterface",
+				verb: "ADD", code: cnierr.TryLater, words: []string{"pod default/pod-a", "annotation " + StatusAnnotation, "409"}, event: "FailedAddInterface",
 				calls: []string{ok1, "pb ADD net1", "pb DEL net1", "pa DEL eth0"}, timesOut: true, requests: nil,
 			}},
 			multus: "five quick tries, then an error without rollback",
@@ -54,12 +55,12 @@ func failures() []testCase {
 			multus: "the same, with five tries at most",
 		},
 		{
-			number: "B40", noPod: true, steps: []step{{verb: "ADD", code: 11, words: []string{"pod", "default/pod-a"}, calls: []string{}}},
+			number: "B40", noPod: true, steps: []step{{verb: "ADD", code: cnierr.TryLater, words: []string{"pod", "default/pod-a"}, calls: []string{}}},
 			multus: "success with made-up addresses (0.0.0.0/0)",
 		},
 		{
 			number: "B41", networks: new("neta"), steps: []step{{
-				verb: "ADD", env: []string{"CNI_ARGS=" + Args("default", "pod-a", "uid-2")}, code: 11, words: []string{"uid-1", "uid-2"}, calls: []string{},
+				verb: "ADD", env: []string{"CNI_ARGS=" + Args("default", "pod-a", "uid-2")}, code: cnierr.TryLater, words: []string{"uid-1", "uid-2"}, calls: []string{},
 				requests: &[]string{"get pods default/pod-a", "get pods default/pod-a"},
 			}},
 		},
@@ -70,7 +71,7 @@ func failures() []testCase {
 		},
 		{
 			number: "B41", variant: "another mirror pod", networks: new("neta"), notes: mirror, steps: []step{{
-				verb: "ADD", env: []string{"CNI_ARGS=" + Args("default", "pod-a", "static-2")}, code: 11, words: []string{"static-2"}, calls: []string{},
+				verb: "ADD", env: []string{"CNI_ARGS=" + Args("default", "pod-a", "static-2")}, code: cnierr.TryLater, words: []string{"static-2"}, calls: []string{},
 				requests: &[]string{"get pods default/pod-a", "get pods default/pod-a"},
 			}},
 			multus: "accepts any UID for a static pod",

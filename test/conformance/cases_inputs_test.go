@@ -4,6 +4,7 @@
 package conformance_test
 
 import (
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	. "github.com/weftnet/weft/test/conformance"
 )
 
@@ -27,7 +28,7 @@ func oddInputs() []testCase {
 			steps: []step{withEvent(refused("NetworkAttachmentDefinition default/neta", "spec.config plugins", "is empty"))}, multus: "panics",
 		},
 		{variant: "automatic name", networks: new("neta@net2,neta"), steps: []step{withEvent(refused(networks+"[1]", `"net2"`, networks+"[0]"))}, multus: "gives net2 to both"},
-		{variant: "NAD missing", networks: new("gone"), steps: []step{{verb: "ADD", code: 7, words: []string{networks + "[0]", `"default/gone"`, "does not exist"}, calls: []string{}, event: "NoNetworkFound"}}},
+		{variant: "NAD missing", networks: new("gone"), steps: []step{{verb: "ADD", code: cnierr.Config, words: []string{networks + "[0]", `"default/gone"`, "does not exist"}, calls: []string{}, event: "NoNetworkFound"}}},
 		{
 			variant: "type and plugins", networks: new("neta"), nads: map[string]string{"default/neta": `{"cniVersion":"1.0.0","type":"pb","plugins":[{"type":"pc"}]}`},
 			steps: []step{{verb: "ADD", calls: []string{ok1, "pb ADD net1"}, warn: "plugins: is ignored"}}, multus: "the same, without a warning",

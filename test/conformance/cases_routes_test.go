@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	. "github.com/weftnet/weft/test/conformance"
 )
 
@@ -32,7 +33,7 @@ func routeCases() []testCase {
 	}
 	both := []string{ok1, "pb ADD net1"}
 	b38 := route("B38", "", `["192.0.2.1"]`, step{
-		verb: "ADD", code: 103, words: []string{"default/neta", "default-route 192.0.2.1"}, event: "FailedAddInterface",
+		verb: "ADD", code: cnierr.Routes, words: []string{"default/neta", "default-route 192.0.2.1"}, event: "FailedAddInterface",
 		calls: []string{ok1, "pb ADD net1", "pb DEL net1", "pa DEL eth0"}, defaults: []string{eth4, eth6},
 	})
 	b38.multus = "an error without rollback"

@@ -6,6 +6,7 @@ package conformance_test
 import (
 	"sync"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	. "github.com/weftnet/weft/test/conformance"
 )
 
@@ -15,7 +16,7 @@ func verbs() []testCase {
 	status := func(variant, conf string, words ...string) testCase {
 		return testCase{
 			number: "B62", variant: variant, conf: conf11 + "," + conf, noPod: true, only: Manifests,
-			steps: []step{{verb: "STATUS", code: 50, words: words, calls: []string{}}},
+			steps: []step{{verb: "STATUS", code: cnierr.Unavailable, words: words, calls: []string{}}},
 		}
 	}
 	nothing := status("", `"delegates":null,"clusterNetwork":"nothing"`, "primary network", "nothing")

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	. "github.com/weftnet/weft/test/conformance"
 	"github.com/weftnet/weft/test/crash/ptrace"
@@ -97,7 +98,7 @@ func (d *disk) check(t *testing.T, verb string, n int, stays bool) {
 			t.Errorf("ADD again: %s, calls %+v", again.Stdout, d.Events()[before:])
 		}
 	case verb == "ADD":
-		if o.Error.Code != 101 || !strings.Contains(o.Error.Msg, "no space left on device") {
+		if o.Error.Code != cnierr.State || !strings.Contains(o.Error.Msg, "no space left on device") {
 			t.Errorf("ADD returned %d %q, want 101 and that no space is left", o.Error.Code, o.Error.Msg)
 		}
 		d.undone(t)
@@ -139,7 +140,7 @@ func TestSmallDisk(t *testing.T) {
 		o := d.Call("ADD")
 		if o.Status != 0 {
 			failed++
-			if o.Error.Code != 101 {
+			if o.Error.Code != cnierr.State {
 				t.Errorf("%d pages: ADD returned %s", pages, o.Stdout)
 			}
 			d.undone(t)

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/test/crash/ptrace"
 )
 
@@ -47,7 +48,7 @@ func TestIntentBeforeConfiguration(t *testing.T) {
 			}
 			return 0
 		})
-		if o.Status == 0 || o.Error.Code != 101 {
+		if o.Status == 0 || o.Error.Code != cnierr.State {
 			t.Errorf("sync %d fails: %s", n, o.Stdout)
 		}
 		for _, e := range d.Events() {

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	. "github.com/weftnet/weft/test/conformance"
 )
 
@@ -98,7 +99,7 @@ func TestLinksInConfDir(t *testing.T) {
 				wantAdded(t, o, ok1, "pb ADD net1")
 				return
 			}
-			wantRefused(t, r, o, 7, "NetworkAttachmentDefinition default/neta", "10.conf")
+			wantRefused(t, r, o, cnierr.Config, "NetworkAttachmentDefinition default/neta", "10.conf")
 		})
 	}
 }
@@ -148,7 +149,7 @@ func TestInsecureStateDir(t *testing.T) {
 					r.Set(`{"strict":true}`)
 				}
 				o := r.Call(verb)
-				if o.Error.Code != 101 || !strings.Contains(o.Error.Msg, c.word) {
+				if o.Error.Code != cnierr.State || !strings.Contains(o.Error.Msg, c.word) {
 					t.Errorf("%s returned code %d %q, want 101 with %q", verb, o.Error.Code, o.Error.Msg, c.word)
 				}
 				if len(o.Calls) > 0 {
@@ -184,7 +185,7 @@ func TestLinksInStateDir(t *testing.T) {
 			link(t, r, r.At("precious"), path)
 			for _, verb := range []string{"ADD", "DEL"} {
 				o := r.Call(verb)
-				if verb == "ADD" && (o.Error.Code != 101 || len(o.Calls) > 0) {
+				if verb == "ADD" && (o.Error.Code != cnierr.State || len(o.Calls) > 0) {
 					t.Errorf("ADD returned code %d and calls %q, want 101 and none\n%s", o.Error.Code, o.Names(), o.Stdout)
 				}
 			}
@@ -257,13 +258,13 @@ func TestFIFOs(t *testing.T) {
 	})
 	for name, c := range map[string]struct {
 		path, conf string
-		code       int
+		code       cnierr.Code
 		word       string
 	}{
-		"cluster network": {"cluster.conflist", `{"clusterNetwork":"$DIR/cluster.conflist"}`, 7, "cluster.conflist"},
-		"kubeconfig":      {"kubeconfig", `{"manifests":null,"kubeconfig":"$DIR/kubeconfig"}`, 7, "kubeconfig"},
-		"token file":      {"token", `{"manifests":null,"kubeconfig":"$DIR/kube.yaml"}`, 11, "token"},
-		"plugin":          {"bin/new", `{"binDir":"$DIR/bin","delegates":[{"cniVersion":"1.0.0","name":"x","type":"new"}]}`, 7, `"new"`},
+		"cluster network": {"cluster.conflist", `{"clusterNetwork":"$DIR/cluster.conflist"}`, cnierr.Config, "cluster.conflist"},
+		"kubeconfig":      {"kubeconfig", `{"manifests":null,"kubeconfig":"$DIR/kubeconfig"}`, cnierr.Config, "kubeconfig"},
+		"token file":      {"token", `{"manifests":null,"kubeconfig":"$DIR/kube.yaml"}`, cnierr.TryLater, "token"},
+		"plugin":          {"bin/new", `{"binDir":"$DIR/bin","delegates":[{"cniVersion":"1.0.0","name":"x","type":"new"}]}`, cnierr.Config, `"new"`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := plain(t)
@@ -281,7 +282,7 @@ func TestFIFOs(t *testing.T) {
 		r.NAD("default/neta", vf, map[string]string{ResourceAnnotation: "ex.com/vf"})
 		r.Set(`{"kubeletDir":"$DIR/kubelet"}`)
 		fifo(t, r, checkpoint)
-		wantRefused(t, r, r.Call("ADD"), 11, "kubelet_internal_checkpoint")
+		wantRefused(t, r, r.Call("ADD"), cnierr.TryLater, "kubelet_internal_checkpoint")
 	})
 	t.Run("device info", func(t *testing.T) {
 		r := plain(t)
@@ -289,7 +290,7 @@ func TestFIFOs(t *testing.T) {
 		r.Set(`{"kubeletDir":"$DIR/kubelet"}`)
 		r.Write(checkpoint, devicesOf(`{"0":["0000:03:02.0"]}`))
 		fifo(t, r, "devinfo/dp/ex.com-vf-0000:03:02.0-device.json")
-		wantRefused(t, r, r.Call("ADD"), 7, "ex.com-vf-0000:03:02.0-device.json")
+		wantRefused(t, r, r.Call("ADD"), cnierr.Config, "ex.com-vf-0000:03:02.0-device.json")
 	})
 	t.Run("scratch file of Multus", func(t *testing.T) {
 		r := New(t, Manifests)

@@ -10,6 +10,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	. "github.com/weftnet/weft/test/conformance"
 )
 
@@ -29,7 +30,7 @@ func withNetworks(r *Rig, networks string) {
 
 // wantRefused requires a printable, bounded error with the given code and words, and no delegate calls
 // or leftover files.
-func wantRefused(t *testing.T, r *Rig, o Outcome, code int, words ...string) {
+func wantRefused(t *testing.T, r *Rig, o Outcome, code cnierr.Code, words ...string) {
 	t.Helper()
 	if o.Status != 1 || o.Error.Code != code {
 		t.Errorf("exit status %d, code %d, want 1 and %d\n%s\n%s", o.Status, o.Error.Code, code, o.Stdout, o.Stderr)
@@ -113,7 +114,7 @@ func TestHostileAnnotations(t *testing.T) {
 			t.Run(name, func(t *testing.T) {
 				withNetworks(r, c.text)
 				o := r.Call("ADD")
-				wantRefused(t, r, o, 7, c.words)
+				wantRefused(t, r, o, cnierr.Config, c.words)
 				for _, q := range o.Requests { // invalid names must not reach the API server
 					if q != "get pods default/pod-a" && q != "create events" && q != "get network-attachment-definitions default/neta" {
 						t.Errorf("request %q", q)
@@ -210,31 +211,31 @@ func TestDotsInNames(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		change
-		code  int // 0 accepts 7 or 11: a manifests directory reports an unknown pod
+		code  cnierr.Code // 0 accepts Config or TryLater: a manifests directory reports an unknown pod
 		words string
 	}{
-		"container":        {env("CNI_CONTAINERID=.."), 4, "CNI_CONTAINERID"},
-		"container path":   {env("CNI_CONTAINERID=../../x"), 4, "CNI_CONTAINERID"},
-		"interface":        {env("CNI_IFNAME=.."), 4, "CNI_IFNAME"},
-		"interface path":   {env("CNI_IFNAME=a/b"), 4, "CNI_IFNAME"},
+		"container":        {env("CNI_CONTAINERID=.."), cnierr.Environment, "CNI_CONTAINERID"},
+		"container path":   {env("CNI_CONTAINERID=../../x"), cnierr.Environment, "CNI_CONTAINERID"},
+		"interface":        {env("CNI_IFNAME=.."), cnierr.Environment, "CNI_IFNAME"},
+		"interface path":   {env("CNI_IFNAME=a/b"), cnierr.Environment, "CNI_IFNAME"},
 		"pod name":         {env("CNI_ARGS=" + Args("default", "../nodes", "uid-1")), 0, "../nodes"},
 		"pod query":        {env("CNI_ARGS=" + Args("default", "pod-a?watch=1", "uid-1")), 0, "pod-a?watch=1"},
 		"pod namespace":    {env("CNI_ARGS=" + Args("../..", "pod-a", "uid-1")), 0, "../.."},
-		"configuration":    {conf(`{"name":"../../x"}`), 7, "name"},
-		"cluster network":  {conf(`{"clusterNetwork":"../../x"}`), 7, "clusterNetwork"},
-		"dots as cluster":  {conf(`{"clusterNetwork":".."}`), 7, "clusterNetwork"},
-		"auxiliary chain":  {conf(`{"clusterNetwork":"/x/y.conflist","auxiliaryCNIChainName":"../x"}`), 7, "auxiliaryCNIChainName"},
-		"delegate's name":  {conf(`{"delegates":[{"cniVersion":"1.0.0","name":"../x","type":"pa"}]}`), 7, "name"},
-		"delegate's type":  {conf(`{"delegates":[{"cniVersion":"1.0.0","name":"x","type":"../pa"}]}`), 7, "type"},
-		"NAD's type":       {nad(`{"cniVersion":"1.0.0","type":".."}`), 7, "spec.config type"},
-		"NAD's type, path": {nad(`{"cniVersion":"1.0.0","type":"../../bin/sh"}`), 7, "spec.config type"},
-		"NAD's type, NUL":  {nad(`{"cniVersion":"1.0.0","type":"p\u0000b"}`), 7, "spec.config type"},
-		"NAD's name":       {nad(`{"cniVersion":"1.0.0","name":"../../x","type":"pb"}`), 7, "spec.config name"},
+		"configuration":    {conf(`{"name":"../../x"}`), cnierr.Config, "name"},
+		"cluster network":  {conf(`{"clusterNetwork":"../../x"}`), cnierr.Config, "clusterNetwork"},
+		"dots as cluster":  {conf(`{"clusterNetwork":".."}`), cnierr.Config, "clusterNetwork"},
+		"auxiliary chain":  {conf(`{"clusterNetwork":"/x/y.conflist","auxiliaryCNIChainName":"../x"}`), cnierr.Config, "auxiliaryCNIChainName"},
+		"delegate's name":  {conf(`{"delegates":[{"cniVersion":"1.0.0","name":"../x","type":"pa"}]}`), cnierr.Config, "name"},
+		"delegate's type":  {conf(`{"delegates":[{"cniVersion":"1.0.0","name":"x","type":"../pa"}]}`), cnierr.Config, "type"},
+		"NAD's type":       {nad(`{"cniVersion":"1.0.0","type":".."}`), cnierr.Config, "spec.config type"},
+		"NAD's type, path": {nad(`{"cniVersion":"1.0.0","type":"../../bin/sh"}`), cnierr.Config, "spec.config type"},
+		"NAD's type, NUL":  {nad(`{"cniVersion":"1.0.0","type":"p\u0000b"}`), cnierr.Config, "spec.config type"},
+		"NAD's name":       {nad(`{"cniVersion":"1.0.0","name":"../../x","type":"pb"}`), cnierr.Config, "spec.config name"},
 		"NAD of a resource": {func(r *Rig) []string {
 			r.Set(`{"strict":true}`) // otherwise the network is attached without using the name
 			r.NAD("default/neta", vf, map[string]string{ResourceAnnotation: "../../x"})
 			return nil
-		}, 7, "../../x"},
+		}, cnierr.Config, "../../x"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			both(t, func(t *testing.T, r *Rig) {
@@ -242,7 +243,7 @@ func TestDotsInNames(t *testing.T) {
 				withNetworks(r, "neta")
 				o := r.Call("ADD", c.change(r)...)
 				code := c.code
-				if code == 0 && (o.Error.Code == 7 || o.Error.Code == 11) {
+				if code == 0 && (o.Error.Code == cnierr.Config || o.Error.Code == cnierr.TryLater) {
 					code = o.Error.Code
 				}
 				wantRefused(t, r, o, code, c.words)
@@ -290,7 +291,7 @@ func TestHostileNADs(t *testing.T) {
 		for name, config := range cases {
 			t.Run(name, func(t *testing.T) {
 				r.NAD("default/neta", config, nil)
-				wantRefused(t, r, r.Call("ADD"), 7, "default/neta")
+				wantRefused(t, r, r.Call("ADD"), cnierr.Config, "default/neta")
 			})
 		}
 	})

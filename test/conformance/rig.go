@@ -24,6 +24,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 	"github.com/weftnet/weft/test/binaries"
@@ -242,10 +243,10 @@ type Outcome struct {
 
 // CNIError is the printed error.
 type CNIError struct {
-	CNIVersion string `json:"cniVersion"`
-	Code       int    `json:"code"`
-	Msg        string `json:"msg"`
-	Details    string `json:"details"`
+	CNIVersion string      `json:"cniVersion"`
+	Code       cnierr.Code `json:"code"`
+	Msg        string      `json:"msg"`
+	Details    string      `json:"details"`
 }
 
 // Call is one call of a delegate.

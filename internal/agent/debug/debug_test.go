@@ -186,10 +186,10 @@ func TestExplain(t *testing.T) {
 		"a plan": {out: whole, want: wantWhole},
 		"faults": {
 			err:  errors.Join(cnierr.New(cnierr.Config, "pod a/b", "annotation x", "is wrong"), cnierr.New(cnierr.TryLater, "pod a/b", "", "is late")),
-			want: none(Fault{Code: 7, Object: "pod a/b", Field: "annotation x", Text: "is wrong"}, Fault{Code: 11, Object: "pod a/b", Text: "is late"}),
+			want: none(Fault{Code: uint(cnierr.Config), Object: "pod a/b", Field: "annotation x", Text: "is wrong"}, Fault{Code: uint(cnierr.TryLater), Object: "pod a/b", Text: "is late"}),
 		},
-		"another error": {err: io.ErrUnexpectedEOF, want: none(Fault{Code: 100, Text: "unexpected EOF"})},
-		"nothing":       {want: none(Fault{Code: 100, Text: "the planner returned neither a plan nor an error"})},
+		"another error": {err: io.ErrUnexpectedEOF, want: none(Fault{Code: uint(cnierr.Internal), Text: "unexpected EOF"})},
+		"nothing":       {want: none(Fault{Code: uint(cnierr.Internal), Text: "the planner returned neither a plan nor an error"})},
 	} {
 		t.Run(name, func(t *testing.T) {
 			client, _, _ := serve(t, &view{node: Node{Name: "n1"}, explain: func(_ context.Context, namespace, pod string) (plan.Output, error) {

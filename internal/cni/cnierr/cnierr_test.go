@@ -16,6 +16,21 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
+// Runtimes and scripts see the numbers. The other tests use the names.
+func TestCodesKeepTheirNumbers(t *testing.T) {
+	assert.Equal(t, cnierr.Code(3), cnierr.UnknownContainer)
+	assert.Equal(t, cnierr.Code(4), cnierr.Environment)
+	assert.Equal(t, cnierr.Code(7), cnierr.Config)
+	assert.Equal(t, cnierr.Code(11), cnierr.TryLater)
+	assert.Equal(t, cnierr.Code(50), cnierr.Unavailable)
+	assert.Equal(t, cnierr.Code(51), cnierr.Limited)
+	assert.Equal(t, cnierr.Code(100), cnierr.Internal)
+	assert.Equal(t, cnierr.Code(101), cnierr.State)
+	assert.Equal(t, cnierr.Code(102), cnierr.Result)
+	assert.Equal(t, cnierr.Code(103), cnierr.Routes)
+	assert.Equal(t, cnierr.Code(104), cnierr.Delegate)
+}
+
 func TestError(t *testing.T) {
 	cases := []struct {
 		f    *cnierr.Error

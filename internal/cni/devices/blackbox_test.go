@@ -16,6 +16,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/test/binaries"
 )
 
@@ -251,7 +252,7 @@ func TestFailedAddRemovesDeviceInfo(t *testing.T) {
 	n.nad("f", n.plugin("netf", "capabilities", map[string]any{"CNIDeviceInfoFile": true},
 		"fail", map[string]any{"ADD": map[string]any{"code": 11, "msg": "no"}}))
 	n.pod("vf,f")
-	if code, out := n.run("ADD"); code != 11 || !strings.Contains(out, "no") {
+	if code, out := n.run("ADD"); cnierr.Code(code) != cnierr.TryLater || !strings.Contains(out, "no") {
 		t.Errorf("ADD answers %d %s", code, out)
 	}
 	if n := len(n.calls()); n != 6 {

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 )
@@ -101,7 +102,7 @@ func TestBudget(t *testing.T) {
 					t.Errorf("%d NADs were read, not %d", *s.asked, c.reads)
 				}
 				if c.err != "" {
-					if res.Error == nil || res.Error.Code != 7 || !strings.Contains(res.Error.Msg, c.err) {
+					if res.Error == nil || res.Error.Code != uint(cnierr.Config) || !strings.Contains(res.Error.Msg, c.err) {
 						t.Errorf("answer %+v", res.Error)
 					}
 				} else if res.Plan == nil {
@@ -132,7 +133,7 @@ func TestBudgetExhausted(t *testing.T) {
 		cancel()
 		open := func(*netconf.Conf) (Source, error) { return s, nil }
 		res := Answer(ctx, planRequest(webArgs), open)
-		if res.Error == nil || res.Error.Code != 11 || !strings.HasPrefix(res.Error.Msg, "pod default/web: timed out waiting for memory") {
+		if res.Error == nil || res.Error.Code != uint(cnierr.TryLater) || !strings.HasPrefix(res.Error.Msg, "pod default/web: timed out waiting for memory") {
 			t.Errorf("%s: answer %+v", name, res.Error)
 		}
 		s.pods = networks("u1", "small")

@@ -45,7 +45,7 @@ func TestHandleReports(t *testing.T) {
 			t.Errorf("answer %+v with %v left", res, left)
 		}
 		res = Handle(t.Context(), req, nil, nil)
-		want := protocol.Error{Code: 100, Msg: `planner: cannot write network-status without an API server; this is a bug in Weft, please report it`}
+		want := protocol.Error{Code: uint(cnierr.Internal), Msg: `planner: cannot write network-status without an API server; this is a bug in Weft, please report it`}
 		if res.Done || res.Error == nil || *res.Error != want {
 			t.Errorf("answer %+v", res.Error)
 		}

@@ -57,7 +57,7 @@ func TestAnswerReserves(t *testing.T) {
 		res := Handle(t.Context(), protocol.Request{Verb: protocol.VerbPlan, Plan: &req}, h.open, nil)
 		switch {
 		case c.text != "":
-			if res.Error == nil || res.Error.Code != 7 || !strings.Contains(res.Error.Msg, c.text) {
+			if res.Error == nil || res.Error.Code != uint(cnierr.Config) || !strings.Contains(res.Error.Msg, c.text) {
 				t.Errorf("%s: error %+v", name, res.Error)
 			}
 		case res.Error != nil || res.Plan == nil || res.Handover != c.handover:
@@ -72,7 +72,7 @@ func TestAnswerNotKnownYet(t *testing.T) {
 	h := mover{source: source{pods: networks("u1", "")}, err: errors.New("not read yet")}
 	res := Handle(t.Context(), protocol.Request{Verb: protocol.VerbPlan, Plan: &req}, h.open, nil)
 	require.NotNil(t, res.Error)
-	assert.EqualValues(t, 11, res.Error.Code)
+	assert.EqualValues(t, cnierr.TryLater, res.Error.Code)
 	assert.Contains(t, res.Error.Msg, "not read yet")
 	assert.Nil(t, res.Plan)
 }
@@ -85,11 +85,11 @@ func TestHandleHandover(t *testing.T) {
 		t.Errorf("answer %+v, asked %+v", res, *h.asked)
 	}
 	h.err = cnierr.New(cnierr.Config, "device d", "", "podIfName is taken")
-	if res := Handle(t.Context(), req, h.open, nil); res.Done || res.Error == nil || res.Error.Code != 7 {
+	if res := Handle(t.Context(), req, h.open, nil); res.Done || res.Error == nil || res.Error.Code != uint(cnierr.Config) {
 		t.Errorf("answer %+v", res)
 	}
 	none := func(*netconf.Conf) (Source, error) { return source{}, nil }
-	if res := Handle(t.Context(), req, none, nil); res.Done || res.Error == nil || res.Error.Code != 100 {
+	if res := Handle(t.Context(), req, none, nil); res.Done || res.Error == nil || res.Error.Code != uint(cnierr.Internal) {
 		t.Errorf("answer %+v", res)
 	}
 }

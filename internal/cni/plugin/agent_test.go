@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
@@ -91,21 +92,21 @@ func TestAgentDown(t *testing.T) {
 
 	f.conf["timeout"] = "400ms" // ADD waits a quarter of it for the agent
 	given(map[string]string{networks: "neta"})
-	f.fails(11, "agent", "ADD")
+	f.wantError("ADD", cnierr.TryLater, "agent")
 	given(map[string]string{"v1.multus-cni.io/default-network": "neta"})
-	f.fails(11, "agent", "ADD")
+	f.wantError("ADD", cnierr.TryLater, "agent")
 	given(map[string]string{})
 	f.conf["defaultNetworks"], f.conf["clusterNetwork"] = []string{"cn"}, "cn"
-	f.fails(11, "agent", "ADD")
+	f.wantError("ADD", cnierr.TryLater, "agent")
 	delete(f.conf, "clusterNetwork")
 	delete(f.conf, "defaultNetworks")
 	delete(f.conf, "runtimeConfig")
-	f.fails(11, "agent", "ADD")
+	f.wantError("ADD", cnierr.TryLater, "agent")
 
 	// Only the agent can move a prepared device.
 	given(map[string]string{})
 	f.write(filepath.Join(f.state, "devices", "claim.jsonl"), "{\n")
-	f.fails(11, "agent", "ADD")
+	f.wantError("ADD", cnierr.TryLater, "agent")
 	f.wantCalls()
 	f.wantClean()
 }
@@ -127,7 +128,7 @@ func TestClaimedWithoutKubernetes(t *testing.T) {
 	if err := errors.Join(rec.Begin(journal.Intent{PodUID: "uid-1", Body: []byte("{}")}), rec.Close(), records.Close()); err != nil {
 		t.Fatal(err)
 	}
-	f.fails(11, "the pod's DRA devices require weft-agent", "ADD")
+	f.wantError("ADD", cnierr.TryLater, "the pod's DRA devices require weft-agent")
 	f.wantCalls()
 	f.wantClean()
 	for _, args := range []string{"IgnoreUnknown=1;K8S_POD_NAMESPACE=default;K8S_POD_NAME=other;K8S_POD_UID=uid-2", "IgnoreUnknown=1"} {

@@ -29,7 +29,7 @@ func TestCheckRunsOnlyThePrimaryNetwork(t *testing.T) {
 
 	f.conf["delegates"] = []any{f.delegate("pa", "cniVersion", "1.0.0", "name", "defnet", "fail", failOn(6, "CHECK"))}
 	f.ok("ADD")
-	f.fails(6, "network defnet", "CHECK")
+	f.wantError("CHECK", pluginDecodingFailure, "network defnet")
 
 	f.conf["stateDir"] = f.netns // not a directory
 	f.warns("stateDir", "CHECK")
@@ -46,7 +46,7 @@ func TestCheckWithSourceBasedRouting(t *testing.T) {
 	f.ok("ADD")
 	f.ok("CHECK")
 	f.conf["strict"] = true
-	f.fails(999, "network default/neta", "CHECK")
+	f.wantError("CHECK", pluginInternal, "network default/neta")
 	f.ok("DEL")
 	f.wantGone()
 }
@@ -61,7 +61,7 @@ func TestCheckOfPublishedConflistPassesUnlessStrict(t *testing.T) {
 	f.wantAlive(f.connect(flows("another pod", f.cluster, peerAddrs(), podAddrs())))
 	f.ok("CHECK")
 	f.conf["strict"] = true
-	f.fails(999, "network defnet", "CHECK")
+	f.wantError("CHECK", pluginInternal, "network defnet")
 }
 
 // A bridge takes the lowest MAC of its ports.

@@ -10,6 +10,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
 // The range goes from no free descriptor to enough for an ADD.
@@ -28,7 +30,7 @@ func (f *fixture) limited(n int, verb string, env ...string) (succeeded bool) {
 			f.t.Errorf("%s with %d descriptors: exit %d, %v\n%s%s", verb, n, a.status, err, a.stdout, a.stderr)
 		}
 	}
-	if e.Code == 100 || (a.status == 0) != (e.Code == 0) {
+	if e.Code == cnierr.Internal || (a.status == 0) != (e.Code == 0) {
 		f.t.Errorf("%s with %d descriptors: exit %d, %s%s", verb, n, a.status, a.stdout, a.stderr)
 	}
 	return a.status == 0

@@ -20,20 +20,20 @@ import (
 )
 
 func TestErrorMapping(t *testing.T) {
-	delegate := &delegate.Error{Plugin: "pb", Command: "ADD", Code: 11, Msg: "pool is empty", Details: "10.0.0.0/8"}
+	delegate := &delegate.Error{Plugin: "pb", Command: "ADD", Code: uint(cnierr.TryLater), Msg: "pool is empty", Details: "10.0.0.0/8"}
 	f := cnierr.New(cnierr.Routes, "network n", "default-route", "unreachable")
 	for name, c := range map[string]struct {
 		err     error
-		code    uint
+		code    cnierr.Code
 		details string
 	}{
-		"delegate, wrapped":   {fmt.Errorf("network n: %w", delegate), 11, "10.0.0.0/8"},
-		"CNI error":           {f, 103, ""},
-		"joined, first first": {errors.Join(fmt.Errorf("x: %w", delegate), f), 11, "10.0.0.0/8"},
-		"anything else":       {errors.New("x"), 100, ""},
+		"delegate, wrapped":   {fmt.Errorf("network n: %w", delegate), cnierr.TryLater, "10.0.0.0/8"},
+		"CNI error":           {f, cnierr.Routes, ""},
+		"joined, first first": {errors.Join(fmt.Errorf("x: %w", delegate), f), cnierr.TryLater, "10.0.0.0/8"},
+		"anything else":       {errors.New("x"), cnierr.Internal, ""},
 	} {
 		got := cniError("ADD", c.err)
-		if got.Code != c.code || got.Details != c.details {
+		if cnierr.Code(got.Code) != c.code || got.Details != c.details {
 			t.Errorf("%s: code %d, details %q", name, got.Code, got.Details)
 		}
 	}

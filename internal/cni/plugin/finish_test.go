@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plugin"
 	"github.com/weftnet/weft/internal/cni/protocol/apply"
 	"github.com/weftnet/weft/internal/eventually"
@@ -114,7 +115,7 @@ func TestOnlyDelIsFinishedInTheBackground(t *testing.T) {
 	t.Parallel()
 	f := newSlowDel(t, "neta,neta,neta")
 	f.ok("ADD")
-	f.fails(104, "[CleanupStuck]: network default/neta", "DEL")
+	f.wantError("DEL", cnierr.Delegate, "[CleanupStuck]: network default/neta")
 	f.wantFinished()
 }
 
@@ -122,7 +123,7 @@ func TestRollbackIsFinishedInTheBackground(t *testing.T) {
 	t.Parallel()
 	f := newSlowDel(t, "neta,other/netb")
 	f.nad("other", "netb", f.delegate("pc", "cniVersion", "1.0.0", "fail", failOn(999, "ADD")))
-	f.fails(999, "broken", "ADD")
+	f.wantError("ADD", pluginInternal, "broken")
 	f.wantFinished()
 }
 
@@ -141,11 +142,11 @@ func TestDelWithoutASlotIsFinishedOnceThePodIsGone(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer slots.Release(slot)
-	f.fails(11, "delegateLimit", "DEL")
+	f.wantError("DEL", cnierr.TryLater, "delegateLimit")
 	f.awaitFinish()
 	f.wantCalls() // a runtime that keeps the namespace repeats its DEL
 	f.removeNetnsFile()
-	f.fails(11, "delegateLimit", "DEL")
+	f.wantError("DEL", cnierr.TryLater, "delegateLimit")
 	f.wantFinished()
 }
 
@@ -153,7 +154,7 @@ func TestLaterDelWaitsUntilTheCleanupStalls(t *testing.T) {
 	t.Parallel()
 	f := newSlowDel(t, "neta")
 	f.ok("ADD")
-	f.fails(104, "default/neta", "DEL")
+	f.wantError("DEL", cnierr.Delegate, "default/neta")
 	f.awaitDels(1, f.netns)
 	slow := f.waitingDels()[0]
 	eventually.True(t, "DEL to report success", func() bool { return f.run("DEL").status == 0 })
@@ -161,7 +162,7 @@ func TestLaterDelWaitsUntilTheCleanupStalls(t *testing.T) {
 		t.Errorf("DEL succeeded after %v, and the plugin runs: %t; want three DELs' time and no interruption", waited, alive(slow.PID))
 	}
 	f.conf["retryDeleteOnError"] = true
-	f.fails(11, "[CleanupStuck]: waiting for the plugins of default/neta", "DEL")
+	f.wantError("DEL", cnierr.TryLater, "[CleanupStuck]: waiting for the plugins of default/neta")
 	f.wantFinished()
 }
 
@@ -170,7 +171,7 @@ func TestLateDelLosesTheRemovedNamespace(t *testing.T) {
 	t.Parallel()
 	f := newSlowDel(t, "neta")
 	f.ok("ADD")
-	f.fails(104, "default/neta", "DEL")
+	f.wantError("DEL", cnierr.Delegate, "default/neta")
 	f.awaitDels(1, f.netns)
 	f.removeNetnsFile()
 	f.awaitDels(1, "")
@@ -219,7 +220,7 @@ func TestSlowPrimaryNetworkDoesNotWaitForHungOnes(t *testing.T) {
 	f := newSlowDel(t, "neta,neta")
 	f.conf["delegates"] = []any{f.delegate("pa", "cniVersion", "1.0.0", "name", "defnet", "sleep", map[string]any{"DEL": "3s"})}
 	f.ok("ADD")
-	f.fails(104, "defnet", "DEL")
+	f.wantError("DEL", cnierr.Delegate, "defnet")
 	f.awaitDels(1, f.netns)
 	if left, want := f.files(f.hold), []string{"cid1-net1-pb", "cid1-net2-pb"}; !slices.Equal(left, want) {
 		t.Errorf("left %v, want %v", left, want)
@@ -250,7 +251,7 @@ func TestPluginsInTheBackgroundGetTheRuntimesEnvironment(t *testing.T) {
 	f := newSlowDel(t, "neta")
 	f.ok("ADD")
 
-	f.fails(104, "default/neta", "DEL", path)
+	f.wantError("DEL", cnierr.Delegate, "default/neta", path)
 	f.awaitDels(1, f.netns)
 
 	environ, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", f.waitingDels()[0].PID))

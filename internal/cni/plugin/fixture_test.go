@@ -16,6 +16,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/containernetworking/cni/pkg/types"
+
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/test/binaries"
 )
 
@@ -43,10 +46,10 @@ type answer struct {
 
 // cniError is the printed error; the zero value when the call succeeded.
 type cniError struct {
-	CNIVersion string `json:"cniVersion"`
-	Code       int    `json:"code"`
-	Msg        string `json:"msg"`
-	Details    string `json:"details"`
+	CNIVersion string      `json:"cniVersion"`
+	Code       cnierr.Code `json:"code"`
+	Msg        string      `json:"msg"`
+	Details    string      `json:"details"`
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -180,8 +183,15 @@ func (f *fixture) ok(verb string, env ...string) string {
 	return a.stdout
 }
 
-// fails runs a call and checks the code and text of its CNI error.
-func (f *fixture) fails(code int, words, verb string, env ...string) cniError {
+// Codes of other plugins, which Weft passes on.
+const (
+	pluginIOFailure       = cnierr.Code(types.ErrIOFailure)
+	pluginDecodingFailure = cnierr.Code(types.ErrDecodingFailure)
+	pluginInternal        = cnierr.Code(types.ErrInternal)
+)
+
+// wantError runs a call and checks the code and text of its CNI error.
+func (f *fixture) wantError(verb string, code cnierr.Code, words string, env ...string) cniError {
 	f.t.Helper()
 	a := f.run(verb, env...)
 	var e cniError

@@ -118,7 +118,7 @@ func TestOneFailedDelIsRetriedByTheNextCall(t *testing.T) {
 		f.nad("default", "neta", f.delegate("pb", "cniVersion", "1.0.0", "fail", map[string]any{"DEL": map[string]any{"code": 5, "msg": "no", "times": 1}}))
 		f.pod(networks, "neta")
 		f.ok("ADD")
-		f.fails(5, "no", "DEL")
+		f.wantError("DEL", pluginIOFailure, "no")
 		f.ok("DEL", "CNI_CONTAINERID=cid2")
 		f.wantClean()
 	}

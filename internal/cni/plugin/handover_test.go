@@ -85,7 +85,7 @@ func TestHandover(t *testing.T) {
 	f.calls()
 
 	src.err = cnierr.New(cnierr.Config, "device d", "", "podIfName \"eth0\" is taken")
-	f.fails(7, "podIfName", "ADD")
+	f.wantError("ADD", cnierr.Config, "podIfName")
 	f.wantCalls("pa DEL eth0")
 	f.wantClean()
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/slots"
 )
@@ -61,7 +62,7 @@ func TestOnlyAnExplicitLimitIsHard(t *testing.T) {
 	f.wantCalls("pa ADD eth0", "pa DEL eth0")
 
 	f.conf["delegateLimit"], f.conf["timeout"] = usage.Limit, "2s"
-	f.fails(11, "timed out waiting for other CNI plugin calls", "ADD")
+	f.wantError("ADD", cnierr.TryLater, "timed out waiting for other CNI plugin calls")
 	f.wantCalls()
 	f.wantClean()
 }

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/test/binaries"
@@ -101,25 +102,25 @@ func (f *realFixture) wantDefault(family kernel.Family, want string) {
 }
 
 // wantGone checks that the pod has only lo and no address is leased.
-func (r *realFixture) wantGone() {
-	r.t.Helper()
-	links, err := r.ns.Links()
+func (f *realFixture) wantGone() {
+	f.t.Helper()
+	links, err := f.ns.Links()
 	if err != nil {
-		r.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	for _, l := range links {
 		if l.Name != "lo" {
-			r.t.Errorf("link %s is left", l.Name)
+			f.t.Errorf("link %s is left", l.Name)
 		}
 	}
-	for _, network := range r.files(r.leases()) {
-		for _, f := range r.files(filepath.Join(r.leases(), network)) {
-			if _, err := netip.ParseAddr(f); err == nil {
-				r.t.Errorf("address %s of %s is left", f, network)
+	for _, network := range f.files(f.leases()) {
+		for _, file := range f.files(filepath.Join(f.leases(), network)) {
+			if _, err := netip.ParseAddr(file); err == nil {
+				f.t.Errorf("address %s of %s is left", file, network)
 			}
 		}
 	}
-	r.wantClean()
+	f.wantClean()
 }
 
 // The requested default route replaces the others, in the kernel and in the result.
@@ -165,7 +166,7 @@ func TestCheckReadsTheDefaultRoute(t *testing.T) {
 	if err := f.ns.SetDefaultRoute("eth0", netip.MustParseAddr("10.1.0.1")); err != nil {
 		t.Fatal(err)
 	}
-	f.fails(103, "10.2.0.1", "CHECK")
+	f.wantError("CHECK", cnierr.Routes, "10.2.0.1")
 	f.ok("DEL")
 	f.wantGone()
 }
@@ -175,7 +176,7 @@ func TestUnreachableGateway(t *testing.T) {
 	f := newReal(t)
 	f.nad("default", "neta", f.bridge("second", "br1", "10.2.0.0/24"))
 	f.pod(networks, `[{"name":"neta","default-route":["192.0.2.1"]}]`)
-	f.fails(103, "192.0.2.1", "ADD")
+	f.wantError("ADD", cnierr.Routes, "192.0.2.1")
 	f.wantGone()
 }
 

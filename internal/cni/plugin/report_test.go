@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/protocol"
@@ -46,7 +47,7 @@ func (f *fixture) serveReports(responses []*protocol.Response) {
 
 func TestAddWaitsForNetworkStatus(t *testing.T) {
 	t.Parallel()
-	refused := &protocol.Response{Error: &protocol.Error{Code: 11, Msg: "cannot write network-status"}}
+	refused := &protocol.Response{Error: &protocol.Error{Code: uint(cnierr.TryLater), Msg: "cannot write network-status"}}
 	for name, c := range map[string]struct {
 		responses []*protocol.Response
 		starts    bool
@@ -68,7 +69,7 @@ func TestAddWaitsForNetworkStatus(t *testing.T) {
 				f.wantCalls("pa ADD eth0", "pb ADD net1")
 				return
 			}
-			f.fails(11, "network-status", "ADD")
+			f.wantError("ADD", cnierr.TryLater, "network-status")
 			f.wantCalls("pa ADD eth0", "pb ADD net1", "pb DEL net1", "pa DEL eth0")
 			f.wantClean()
 		})

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/host/statedir"
 )
 
@@ -16,9 +17,9 @@ import (
 func TestRemovedSandboxFreesItsLeaseWhileDelFails(t *testing.T) {
 	f := newFixture(t)
 	a := f.startIPAM("neta", "fail", failOn(11, "ADD", "DEL"))
-	f.fails(11, "broken", "ADD")
-	f.fails(11, "broken", "DEL")
-	f.fails(11, "broken", "DEL")
+	f.wantError("ADD", cnierr.TryLater, "broken")
+	f.wantError("DEL", cnierr.TryLater, "broken")
+	f.wantError("DEL", cnierr.TryLater, "broken")
 	f.warns("reporting success", "DEL")
 	sweep := func() {
 		t.Helper()

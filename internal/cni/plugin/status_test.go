@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
 // STATUS returns 50 while primaryConf is missing or invalid. Other commands ignore the file.
@@ -20,10 +22,10 @@ func TestStatusOfThePrimaryConf(t *testing.T) {
 	f.conf["delegates"] = []any{f.delegate("pa", "cniVersion", "1.1.0", "name", "defnet",
 		"fail", map[string]any{"STATUS": map[string]any{"code": 51, "msg": "few addresses"}})}
 
-	f.fails(50, "10-primary.conflist", "STATUS")
+	f.wantError("STATUS", cnierr.Unavailable, "10-primary.conflist")
 	for _, broken := range []string{"", `{"cniVersion":`, `{"name":"defnet"}`, `{"name":"defnet","plugins":[]}`, `{"name":"defnet","type":7}`} {
 		f.write(primary, broken)
-		f.fails(50, "10-primary.conflist", "STATUS")
+		f.wantError("STATUS", cnierr.Unavailable, "10-primary.conflist")
 	}
 	f.wantCalls()
 	f.pod()
@@ -33,16 +35,16 @@ func TestStatusOfThePrimaryConf(t *testing.T) {
 	f.calls()
 
 	f.write(primary, good)
-	f.fails(51, "few addresses", "STATUS")
+	f.wantError("STATUS", cnierr.Limited, "few addresses")
 	f.wantCalls("pa STATUS ")
 
 	// A conflist may take all its plugins from its subdirectory.
 	f.write(primary, `{"cniVersion":"1.0.0","name":"defnet"}`)
-	f.fails(50, "10-primary.conflist", "STATUS")
+	f.wantError("STATUS", cnierr.Unavailable, "10-primary.conflist")
 	f.write(filepath.Join(dir, "defnet", "10-pa.conf"), `{"type":"pa"}`)
-	f.fails(51, "few addresses", "STATUS")
+	f.wantError("STATUS", cnierr.Limited, "few addresses")
 	f.write(filepath.Join(dir, "defnet", "20-pb.conf"), `{"type":`)
-	f.fails(50, "chained plugins[1]", "STATUS")
+	f.wantError("STATUS", cnierr.Unavailable, "chained plugins[1]")
 
 	if err := os.Remove(primary); err != nil {
 		t.Fatal(err)
@@ -50,9 +52,9 @@ func TestStatusOfThePrimaryConf(t *testing.T) {
 	if err := os.Mkdir(primary, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	f.fails(50, "10-primary.conflist", "STATUS")
+	f.wantError("STATUS", cnierr.Unavailable, "10-primary.conflist")
 	f.conf["primaryConf"] = "net.d/10-primary.conflist"
-	f.fails(7, "primaryConf", "STATUS")
+	f.wantError("STATUS", cnierr.Config, "primaryConf")
 }
 
 func TestStatusIgnoresSecondaryNetworks(t *testing.T) {

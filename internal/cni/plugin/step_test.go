@@ -66,7 +66,7 @@ func TestErrorNamesAnOutsideIPAMPlugin(t *testing.T) {
 		f := newFixture(t)
 		f.nad("default", "neta", f.delegate("pb", "cniVersion", "1.0.0", "fail", failOn(999, "ADD"), "ipam", map[string]any{"type": ipam}))
 		f.pod(networks, "neta")
-		if e := f.fails(999, "broken", "ADD"); strings.Contains(e.Msg, ipam) != want {
+		if e := f.wantError("ADD", pluginInternal, "broken"); strings.Contains(e.Msg, ipam) != want {
 			t.Errorf("got %q; should it name %s: %t", e.Msg, ipam, want)
 		}
 	}

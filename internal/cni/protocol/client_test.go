@@ -144,52 +144,52 @@ func TestPlanErrors(t *testing.T) {
 	}{
 		"planner's own error": {
 			reply(frames(`{"version":1,` + id + `,"error":{"code":7,"msg":"pod a: bad","details":"more"}}`)),
-			7, "=pod a: bad; more",
+			cnierr.Config, "=pod a: bad; more",
 		},
 		"error without code and text": {
-			reply(frames(`{"version":1,` + id + `,"error":{}}`)), 100, " returned an error without a message",
+			reply(frames(`{"version":1,` + id + `,"error":{}}`)), cnierr.Internal, " returned an error without a message",
 		},
 		"error to a request that it could not read": {
-			reply(frames(`{"version":1,"requestID":"","error":{"code":100,"msg":"what?"}}`)), 100, "=what?",
+			reply(frames(`{"version":1,"requestID":"","error":{"code":100,"msg":"what?"}}`)), cnierr.Internal, "=what?",
 		},
 		"error of a planner that is too new": {
-			reply(frames(`{"version":9,` + id + `,"error":{"code":11,"msg":"I know versions 8, 9"}}`)), 11, "=I know versions 8, 9",
+			reply(frames(`{"version":9,` + id + `,"error":{"code":11,"msg":"I know versions 8, 9"}}`)), cnierr.TryLater, "=I know versions 8, 9",
 		},
 		"plan of another version": {
-			reply(frames(`{"version":9,` + id + `,"plan":{}}`)), 11, ": response has protocol version 9, but weft-cni supports versions 1",
+			reply(frames(`{"version":9,` + id + `,"plan":{}}`)), cnierr.TryLater, ": response has protocol version 9, but weft-cni supports versions 1",
 		},
 		"wrong request ID": {
-			reply(frames(`{"version":1,"requestID":"other","plan":{}}`)), 100, `: response has request ID "other", expected "cid1-eth0/0"`,
+			reply(frames(`{"version":1,"requestID":"other","plan":{}}`)), cnierr.Internal, `: response has request ID "other", expected "cid1-eth0/0"`,
 		},
 		"plan without a request ID": {
-			reply(frames(`{"version":1,"plan":{}}`)), 100, `: response has request ID "", expected "cid1-eth0/0"`,
+			reply(frames(`{"version":1,"plan":{}}`)), cnierr.Internal, `: response has request ID "", expected "cid1-eth0/0"`,
 		},
 		"nothing in it": {
-			reply(frames(`{"version":1,` + id + `}`)), 100, ": invalid response: expected exactly one of plan, need and error",
+			reply(frames(`{"version":1,` + id + `}`)), cnierr.Internal, ": invalid response: expected exactly one of plan, need and error",
 		},
 		"plan and need": {
-			reply(frames(`{"version":1,` + id + `,"plan":{},"need":["confDir/a"]}`)), 100, ": invalid response: expected exactly one of plan, need and error",
+			reply(frames(`{"version":1,` + id + `,"plan":{},"need":["confDir/a"]}`)), cnierr.Internal, ": invalid response: expected exactly one of plan, need and error",
 		},
 		"plan and error": {
-			reply(frames(`{"version":1,` + id + `,"plan":{},"error":{"code":7,"msg":"x"}}`)), 100, ": invalid response: expected exactly one of plan, need and error",
+			reply(frames(`{"version":1,` + id + `,"plan":{},"error":{"code":7,"msg":"x"}}`)), cnierr.Internal, ": invalid response: expected exactly one of plan, need and error",
 		},
 		"garbage": {
-			reply(frames(`<html>`)), 100,
+			reply(frames(`<html>`)), cnierr.Internal,
 			": invalid response: decode message: malformed planner message: invalid character '<' looking for beginning of value",
 		},
 		"oversized length": {
-			reply("HTTP/1.1 400 Bad Request\r\n"), 100, ": invalid response: receive message of 1213486160 bytes: message is larger than 32 MiB",
+			reply("HTTP/1.1 400 Bad Request\r\n"), cnierr.Internal, ": invalid response: receive message of 1213486160 bytes: message is larger than 32 MiB",
 		},
-		"gone inside the message": {reply("\x00\x00\x00\x09{\"ver"), 11, ": closed the connection without a response"},
-		"gone inside the header":  {reply("\x00\x00"), 11, ": closed the connection without a response"},
-		"gone after the request":  {reply(""), 11, ": closed the connection without a response"},
+		"gone inside the message": {reply("\x00\x00\x00\x09{\"ver"), cnierr.TryLater, ": closed the connection without a response"},
+		"gone inside the header":  {reply("\x00\x00"), cnierr.TryLater, ": closed the connection without a response"},
+		"gone after the request":  {reply(""), cnierr.TryLater, ": closed the connection without a response"},
 		"asks twice for one file": {
-			reply(frames(`{"version":1,` + id + `,"need":["confDir/a","confDir/a"]}`)), 100, `: requested file "confDir/a" twice`,
+			reply(frames(`{"version":1,` + id + `,"need":["confDir/a","confDir/a"]}`)), cnierr.Internal, `: requested file "confDir/a" twice`,
 		},
 		"never has enough": {
 			func(conn net.Conn) {
 				_ = Serve(conn, conn, func(r Request) Response { return Response{Need: []plan.Need{plan.Need(r.RequestID)}} })
-			}, 100, ": still requesting files after 8 rounds",
+			}, cnierr.Internal, ": still requesting files after 8 rounds",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -60,7 +60,7 @@ func TestHandover(t *testing.T) {
 			if r.Verb == VerbPlan {
 				return Response{Plan: &plan.Plan{}, Handover: wants}
 			}
-			return Response{Error: &Error{Code: 11, Msg: "device d: no"}}
+			return Response{Error: &Error{Code: uint(cnierr.TryLater), Msg: "device d: no"}}
 		})
 	})
 	for range 2 {
@@ -69,7 +69,7 @@ func TestHandover(t *testing.T) {
 		}
 		wants = false
 	}
-	if e, ok := errors.AsType[*cnierr.Error](c.Handover(t.Context(), HandoverRequest{})); !ok || e.Code != 11 || e.Error() != "device d: no" {
+	if e, ok := errors.AsType[*cnierr.Error](c.Handover(t.Context(), HandoverRequest{})); !ok || e.Code != cnierr.TryLater || e.Error() != "device d: no" {
 		t.Errorf("error %v", e)
 	}
 	c.Close()

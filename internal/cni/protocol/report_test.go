@@ -39,7 +39,7 @@ func recordedReport() ReportRequest {
 func recordedFailure() ReportRequest {
 	r := recordedReport()
 	r.Attachments = nil
-	r.Error = &Error{Code: 11, Msg: "network default/neta, interface data0: no addresses left", Details: "range 10.2.0.0/24"}
+	r.Error = &Error{Code: uint(cnierr.TryLater), Msg: "network default/neta, interface data0: no addresses left", Details: "range 10.2.0.0/24"}
 	return r
 }
 
@@ -90,7 +90,7 @@ func TestReport(t *testing.T) {
 			case r.Verb == VerbPlan:
 				return Response{Plan: &plan.Plan{}, Report: wants}
 			case r.Report.Error != nil:
-				return Response{Error: &Error{Code: 7, Msg: "no"}}
+				return Response{Error: &Error{Code: uint(cnierr.Config), Msg: "no"}}
 			}
 			return Response{Done: true}
 		})
@@ -106,7 +106,7 @@ func TestReport(t *testing.T) {
 	if err := c.Report(ctx, ReportRequest{PodName: "web"}); err != nil {
 		t.Error(err)
 	}
-	if e, ok := errors.AsType[*cnierr.Error](c.Report(ctx, ReportRequest{Error: &Error{}})); !ok || e.Code != 7 || e.Error() != "no" {
+	if e, ok := errors.AsType[*cnierr.Error](c.Report(ctx, ReportRequest{Error: &Error{}})); !ok || e.Code != cnierr.Config || e.Error() != "no" {
 		t.Errorf("error %v", e)
 	}
 	c.Close()

@@ -138,10 +138,10 @@ func TestSpawnErrors(t *testing.T) {
 		code cnierr.Code
 		text string
 	}{
-		"dies":    {11, ": exited without a response (exit status 3): panic: no idea"},
-		"half":    {11, ": exited without a response (signal: killed)"},
-		"babbles": {100, ": invalid response: receive message of 1937006962 bytes: message is larger than 32 MiB"},
-		"unknown": {11, ": exited without a response (exit status 1)"},
+		"dies":    {cnierr.TryLater, ": exited without a response (exit status 3): panic: no idea"},
+		"half":    {cnierr.TryLater, ": exited without a response (signal: killed)"},
+		"babbles": {cnierr.Internal, ": invalid response: receive message of 1937006962 bytes: message is larger than 32 MiB"},
+		"unknown": {cnierr.TryLater, ": exited without a response (exit status 1)"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			client := spawn(t.Context(), t, name, nil)

@@ -16,6 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/protocol"
 )
@@ -415,7 +416,7 @@ func TestReportWithoutRecord(t *testing.T) {
 				s := sandbox("c1", "a", "uid-a", "10.0.0.2/24")
 				hide(r, s)
 				r.switchTo(func() { r.fault = func(string) error { return errAPI } })
-				if res := r.Report(r.t.Context(), reportOf(s)); res.Done || res.Error == nil || res.Error.Code != 11 {
+				if res := r.Report(r.t.Context(), reportOf(s)); res.Done || res.Error == nil || res.Error.Code != uint(cnierr.TryLater) {
 					t.Errorf("answer %+v, %+v", res, res.Error)
 				}
 				r.switchTo(func() { r.fault = nil })
@@ -432,7 +433,7 @@ func TestReportOfAFailure(t *testing.T) {
 	bubble(t, func(r *rig) {
 		s := sandbox("c1", "a", "uid-a", "10.0.0.2/24")
 		req := reportOf(s)
-		req.Error = &protocol.Error{Code: 7, Msg: "a\nb", Details: "c"}
+		req.Error = &protocol.Error{Code: uint(cnierr.Config), Msg: "a\nb", Details: "c"}
 		if res := r.Report(r.t.Context(), req); !res.Done {
 			t.Errorf("answer %+v", res)
 		}
@@ -440,7 +441,7 @@ func TestReportOfAFailure(t *testing.T) {
 			t.Error(d)
 		}
 		req.PodName = ""
-		if res := r.Report(r.t.Context(), req); res.Done || res.Error.Code != 100 {
+		if res := r.Report(r.t.Context(), req); res.Done || res.Error.Code != uint(cnierr.Internal) {
 			t.Errorf("report without a pod: %+v", res)
 		}
 		broken := reportOf(s)

@@ -17,6 +17,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 )
 
@@ -129,7 +130,7 @@ func (m *model) step() {
 func (m *model) reported(s *recordwatch.Sandbox) {
 	ctx, cancel := context.WithTimeout(m.t.Context(), netconf.DefaultTimeout) // as planner.Handle does
 	defer cancel()
-	if res := m.Report(ctx, reportOf(s)); !res.Done && res.Error.Code != 11 {
+	if res := m.Report(ctx, reportOf(s)); !res.Done && res.Error.Code != uint(cnierr.TryLater) {
 		m.rt.Fatalf("answer %+v", res.Error)
 	} else if res.Done && m.written() == 0 {
 		m.rt.Fatal("a pod with secondary networks started before any write")

@@ -13,13 +13,14 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/weftnet/weft/internal/cause"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
 // retryLater reports whether res is CNI error 11 for an unwritten status, with the given cause.
 func retryLater(res protocol.Response, cause string) bool {
-	return !res.Done && res.Error != nil && res.Error.Code == 11 &&
+	return !res.Done && res.Error != nil && res.Error.Code == uint(cnierr.TryLater) &&
 		strings.Contains(res.Error.Msg, "network-status") && strings.Contains(res.Error.Msg, cause)
 }
 

@@ -170,11 +170,11 @@ func TestLargeNAD(t *testing.T) {
 		t.Errorf("%v, %v, %d bytes", n.Found, err, len(n.Config))
 	}
 	s.Inject(kubetest.Fault{Verb: "get", Status: 503})
-	r.refused("web", "u1", 11, "NetworkAttachmentDefinition default/big: get NetworkAttachmentDefinition default/big at ")
+	r.refused("web", "u1", cnierr.TryLater, "NetworkAttachmentDefinition default/big: get NetworkAttachmentDefinition default/big at ")
 	s.Heal()
 	r.stopWatches()
 	s.Delete("network-attachment-definitions", "default", "big")
-	r.refused("web", "u1", 7, "does not exist")
+	r.refused("web", "u1", cnierr.Config, "does not exist")
 }
 
 // Cache misses and pods with a stale UID are read from the API server once.
@@ -187,12 +187,12 @@ func TestCacheMiss(t *testing.T) {
 	s.ResetRequests()
 	r.planned("web", "u2", []string{"default/neta", "default/netb"}, "pods web", "network-attachment-definitions netb")
 	r.planned("old", "u3", nil, "pods old")
-	r.refused("old", "u4", 11, `metadata.uid: is "u3", but the sandbox belongs to "u4"`)
+	r.refused("old", "u4", cnierr.TryLater, `metadata.uid: is "u3", but the sandbox belongs to "u4"`)
 	r.reads("pods old")
-	r.refused("none", "u5", 11, "pod default/none: get pod default/none at ")
+	r.refused("none", "u5", cnierr.TryLater, "pod default/none: get pod default/none at ")
 	r.reads("pods none")
 	s.Apply(pod("none", "u5", "later"))
-	r.refused("none", "u5", 7, "does not exist")
+	r.refused("none", "u5", cnierr.Config, "does not exist")
 	r.reads("pods none", "network-attachment-definitions later")
 	s.Apply(nad("later")) // misses are not cached
 	r.planned("none", "u5", []string{"default/later"}, "pods none", "network-attachment-definitions later")
@@ -249,7 +249,7 @@ func TestApplyReadsThePod(t *testing.T) {
 	}
 	r.reads("pods web")
 	s.Inject(kubetest.Fault{Verb: "get", Status: 503})
-	if res := ask(); res.Error == nil || res.Error.Code != 11 {
+	if res := ask(); res.Error == nil || res.Error.Code != uint(cnierr.TryLater) {
 		t.Errorf("answer %+v", res)
 	}
 	s.Heal()
@@ -263,7 +263,7 @@ func TestMirrorPod(t *testing.T) {
 		plan.NetworksAnnotation + ": neta}}\nspec: {nodeName: n1}\n---\n" + nad("neta"))
 	r := start(t, s).ready()
 	r.planned("etcd", "u1", []string{"default/neta"})
-	r.refused("etcd", "u2", 11, "the sandbox belongs to")
+	r.refused("etcd", "u2", cnierr.TryLater, "the sandbox belongs to")
 	r.reads("pods etcd")
 }
 
@@ -277,7 +277,7 @@ func TestNotSynced(t *testing.T) {
 		return err != nil && strings.Contains(err.Error(), "does not serve")
 	})
 	s.ResetRequests()
-	r.refused("web", "u1", 11, "pod default/web: the agent's pod and NetworkAttachmentDefinition caches have not synced yet: the API server does not serve k8s.cni.cncf.io/v1")
+	r.refused("web", "u1", cnierr.TryLater, "pod default/web: the agent's pod and NetworkAttachmentDefinition caches have not synced yet: the API server does not serve k8s.cni.cncf.io/v1")
 	r.reads()
 	if _, err := r.NAD(t.Context(), plan.NADRef{Namespace: "default", Name: "neta"}); code(err) != cnierr.TryLater {
 		t.Errorf("error %v", err)
@@ -299,14 +299,14 @@ func TestErrors(t *testing.T) {
 		want  cnierr.Code
 		text  string
 	}{
-		"forbidden":        {kubetest.Fault{Status: 403}, 7, "server returned 403 Forbidden"},
-		"unavailable":      {kubetest.Fault{Status: 503}, 11, "server returned 503 Service Unavailable"},
-		"busy":             {kubetest.Fault{Status: 429}, 11, "server returned 429 Too Many Requests"},
-		"unauthorized":     {kubetest.Fault{Status: 401}, 11, "server returned 401 Unauthorized"},
-		"CRD missing":      {kubetest.Fault{Status: 404, Plain: true}, 7, "server returned 404 Not-Found"},
-		"nonsense":         {kubetest.Fault{Body: "<html>"}, 11, "get NetworkAttachmentDefinition default/neta at "},
-		"connection drops": {kubetest.Fault{Drop: true}, 11, "EOF"},
-		"another object":   {kubetest.Fault{Body: "{}"}, 11, "unexpected response; check that the address is a Kubernetes API server"},
+		"forbidden":        {kubetest.Fault{Status: 403}, cnierr.Config, "server returned 403 Forbidden"},
+		"unavailable":      {kubetest.Fault{Status: 503}, cnierr.TryLater, "server returned 503 Service Unavailable"},
+		"busy":             {kubetest.Fault{Status: 429}, cnierr.TryLater, "server returned 429 Too Many Requests"},
+		"unauthorized":     {kubetest.Fault{Status: 401}, cnierr.TryLater, "server returned 401 Unauthorized"},
+		"CRD missing":      {kubetest.Fault{Status: 404, Plain: true}, cnierr.Config, "server returned 404 Not-Found"},
+		"nonsense":         {kubetest.Fault{Body: "<html>"}, cnierr.TryLater, "get NetworkAttachmentDefinition default/neta at "},
+		"connection drops": {kubetest.Fault{Drop: true}, cnierr.TryLater, "EOF"},
+		"another object":   {kubetest.Fault{Body: "{}"}, cnierr.TryLater, "unexpected response; check that the address is a Kubernetes API server"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := kubetest.New(t)
@@ -321,10 +321,10 @@ func TestErrors(t *testing.T) {
 	none := kubetest.New(t)
 	r := start(t, none).ready()
 	none.Inject(kubetest.Fault{Verb: "get", Body: `{"kind":"Pod","apiVersion":"v1","metadata":{}}`})
-	r.refused("web", "u1", 11, "pod default/web: get pod default/web at ")
+	r.refused("web", "u1", cnierr.TryLater, "pod default/web: get pod default/web at ")
 	s := kubetest.New(t)
 	s.Apply(pod("web", "u1", "broken") + "---\nkind: NetworkAttachmentDefinition\nmetadata: {name: broken}\nspec: {config: {a: b}}\n")
-	start(t, s).ready().refused("web", "u1", 7, "NetworkAttachmentDefinition default/broken: spec.config: is not a string")
+	start(t, s).ready().refused("web", "u1", cnierr.Config, "NetworkAttachmentDefinition default/broken: spec.config: is not a string")
 }
 
 func TestReport(t *testing.T) {

@@ -95,7 +95,7 @@ func TestReport(t *testing.T) {
 			t.Errorf("timeout %v, events %+v", *r.deadline, *r.events)
 		}
 		*r.events = nil
-		if res := planner.Handle(t.Context(), report1(&protocol.Error{Code: 7, Msg: "a\nb", Details: "c"}), r.open, Answer); !res.Done {
+		if res := planner.Handle(t.Context(), report1(&protocol.Error{Code: uint(cnierr.Config), Msg: "a\nb", Details: "c"}), r.open, Answer); !res.Done {
 			t.Errorf("answer %+v", res.Error)
 		}
 		if d := cmp.Diff([]planner.Event{{Reason: "FailedAddInterface", Message: "a b; c"}}, *r.events); d != "" {

@@ -433,7 +433,7 @@ func TestDrain(t *testing.T) {
 				case <-release:
 					return echo(ctx, req)
 				case <-ctx.Done():
-					return protocol.Response{Error: &protocol.Error{Code: 11, Msg: "ends"}}
+					return protocol.Response{Error: &protocol.Error{Code: uint(cnierr.TryLater), Msg: "ends"}}
 				}
 			}, func(s *Server) {
 				if !patient {

@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plugin/delegate"
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/test/binaries"
@@ -142,7 +143,7 @@ func TestDeadlineKillsTheGroup(t *testing.T) {
 	defer cancel()
 	_, err := runner(nil).Add(ctx, f.call)
 	e := chainError(t, err)
-	if e.Code != 104 || !errors.Is(err, context.DeadlineExceeded) || e.Msg != "killed with its process group: context deadline exceeded" {
+	if e.Code != uint(cnierr.Delegate) || !errors.Is(err, context.DeadlineExceeded) || e.Msg != "killed with its process group: context deadline exceeded" {
 		t.Errorf("error %d %q", e.Code, e.Msg)
 	}
 	eventually.True(t, "no process of the group is left", func() bool { return syscall.Kill(-group.ID, 0) != nil || !anyAlive(t, group.ID) })
