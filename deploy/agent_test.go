@@ -74,7 +74,8 @@ func TestReferenceHasEveryKey(t *testing.T) {
 // Each configured directory is mounted at its host path, and is writable only if necessary.
 func TestDirectories(t *testing.T) {
 	m := load(t)
-	agent, c := m.agents[0], config.Defaults()
+	agent := m.agents[0]
+	c := config.Defaults()
 	hosts := map[string]*corev1.HostPathVolumeSource{}
 	for _, v := range agent.Spec.Template.Spec.Volumes {
 		if v.HostPath != nil {

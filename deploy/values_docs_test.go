@@ -56,7 +56,9 @@ func checkValue(s schema, setting string) error {
 }
 
 func TestChartAcceptsDocumentedValues(t *testing.T) {
-	root, all, seen := valuesSchema(t), pages(t), 0
+	root := valuesSchema(t)
+	all := pages(t)
+	seen := 0
 	for name, page := range all {
 		for i, line := range page {
 			if filepath.Base(name) == "configuration.md" { // only the second column has Helm values

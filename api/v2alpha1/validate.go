@@ -121,7 +121,8 @@ func (s *CiliumNetworkDriverNodeConfigSpec) Faults(path *field.Path) field.Error
 
 func (c *SRIOVConfig) validate(at *field.Path) field.ErrorList {
 	var errs field.ErrorList
-	root, where := c.SysBusPCIDevPath, at.Child("sysBusPCIDevPath")
+	root := c.SysBusPCIDevPath
+	where := at.Child("sysBusPCIDevPath")
 	switch {
 	case root == "":
 	case len(root) > maxPath:
@@ -153,7 +154,8 @@ func validatePools(at *field.Path, pools []DevicePool) field.ErrorList {
 		errs = append(errs, field.TooMany(at, len(pools), MaxPools))
 	}
 
-	names, links := map[string]bool{}, map[string]int{}
+	names := map[string]bool{}
+	links := map[string]int{}
 	for i, p := range pools {
 		at := at.Index(i)
 		if p.Name == "" {

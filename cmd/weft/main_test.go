@@ -212,7 +212,8 @@ func TestExamplesAreClean(t *testing.T) {
 		if !entry.IsDir() {
 			continue
 		}
-		dir, want := filepath.Join("../../examples", entry.Name()), 0
+		dir := filepath.Join("../../examples", entry.Name())
+		want := 0
 		if entry.Name() == "isolation" {
 			want = 1
 		}

@@ -53,7 +53,8 @@ func TestEveryCommandIsDocumented(t *testing.T) {
 func has(rows, path string) bool {
 	group, last, nested := strings.Cut(path, " ")
 	if !nested {
-		group, last = "", path
+		group = ""
+		last = path
 	}
 	for row := range strings.SplitSeq(rows, "\n") {
 		words := strings.Fields(row)

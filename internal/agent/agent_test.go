@@ -98,7 +98,9 @@ func TestMissingNADCreatedLater(t *testing.T) {
 // An invalid configuration reports every error, exits with 2 and creates nothing.
 func TestInvalidConfiguration(t *testing.T) {
 	r := newRig(t)
-	r.config["nodeName"], r.config["unknown"], r.config["networkDriver"] = "A", true, map[string]any{"enabled": "perhaps"}
+	r.config["nodeName"] = "A"
+	r.config["unknown"] = true
+	r.config["networkDriver"] = map[string]any{"enabled": "perhaps"}
 	for _, command := range []string{"run", "check-config", "install", "uninstall"} {
 		cmd := r.command(command)
 		out, _ := cmd.CombinedOutput()
@@ -111,7 +113,8 @@ func TestInvalidConfiguration(t *testing.T) {
 			}
 		}
 	}
-	r.config["nodeName"], r.config["kubeconfig"] = "n1", filepath.Join(r.dir, "none")
+	r.config["nodeName"] = "n1"
+	r.config["kubeconfig"] = filepath.Join(r.dir, "none")
 	delete(r.config, "unknown")
 	delete(r.config, "networkDriver")
 	cmd := r.command()

@@ -81,7 +81,9 @@ func TestClaim(t *testing.T) {
 	if err := own.SetUp("lo", true); err != nil { // for the API server
 		t.Fatal(err)
 	}
-	dir, kubelet, server := t.TempDir(), kubelettest.Start(t), kubetest.New(t)
+	dir := t.TempDir()
+	kubelet := kubelettest.Start(t)
+	server := kubetest.New(t)
 	host := kerneltest.NewHost()
 	host.AddPF(pf, "ens1f0", 4)
 	host.AddNamespace(podNetns)

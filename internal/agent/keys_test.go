@@ -23,7 +23,8 @@ func TestKeysOfEverySection(t *testing.T) {
 	r.config["ipam"] = map[string]any{"enabled": true, "order": "lowest", "probe": true, "takeOverWhereabouts": true}
 	r.config["policy"] = map[string]any{"enabled": false, "sandboxedRuntimeClasses": []string{"kata"}}
 	r.config["vmi"] = map[string]any{"mode": "observe", "policy": "pod-authoritative", "podCacheDir": r.dir, "procDir": r.dir, "pollInterval": "1m", "observedAddresses": true}
-	cni, networks := r.config["cni"].(map[string]any), t.TempDir()
+	cni := r.config["cni"].(map[string]any)
+	networks := t.TempDir()
 	maps.Copy(cni, map[string]any{
 		"enabled": true, "confName": "00-weft.conflist", "primaryConf": r.confDir() + "/10-primary.conflist", "statusTimeout": "30s",
 		"devicePluginDir": r.dir, "networkConfDir": networks, "hotPlug": false, "orphanCleanup": false, "criSocket": "", "startupTaint": "example.com/starting",

@@ -60,7 +60,9 @@ func (p hostPath) replaceWithCopy() {
 
 func TestAgentExitsToMountReplacedDirectories(t *testing.T) {
 	r := newPolicyRig(t)
-	state, conf, bin := newHostPath(t, filepath.Join(r.dir, "state")), newHostPath(t, r.confDir()), newHostPath(t, r.binDir())
+	state := newHostPath(t, filepath.Join(r.dir, "state"))
+	conf := newHostPath(t, r.confDir())
+	bin := newHostPath(t, r.binDir())
 	r.putPolicy("default", "lan", fromWeb)
 	r.attach()
 	const primary = "10-primary.conflist"

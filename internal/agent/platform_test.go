@@ -18,7 +18,8 @@ func TestNodeWithItsOwnBootID(t *testing.T) {
 	r.write(bootID, "0f3a5c1e-1111-4222-8333-444455556666\n")
 	call := r.call("ADD", "a", podAnnotations("pool"))
 	add := exec.Command("sh", "-c", `mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$1"`, bootID, call.Path)
-	add.Env, add.Stdin = append(call.Env, "PATH=/usr/bin:/bin"), call.Stdin
+	add.Env = append(call.Env, "PATH=/usr/bin:/bin")
+	add.Stdin = call.Stdin
 	add.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
 	if out, err := add.CombinedOutput(); err != nil {
 		t.Fatalf("ADD: %v: %s", err, out)

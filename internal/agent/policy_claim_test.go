@@ -56,7 +56,9 @@ spec:
 // The driver moves a VF of the fake kernel. The test then gives the pod's real namespace a link with its name.
 func TestClaimedLinkBelongsToItsNetwork(t *testing.T) {
 	const pf, driver = "0000:03:00.0", "networkdriver.cilium.io"
-	r, kubelet, host := newPolicyRig(t), kubelettest.Start(t), kerneltest.NewHost()
+	r := newPolicyRig(t)
+	kubelet := kubelettest.Start(t)
+	host := kerneltest.NewHost()
 	host.AddPF(pf, "ens1f0", 1)
 	host.AddNamespace(r.netns)
 	r.server.Apply(strings.Replace(claimOnNetwork, "DEVICE", strings.NewReplacer(":", "-", ".", "-").Replace(string(kerneltest.VFAddr(pf, 0))), 1))

@@ -90,7 +90,9 @@ func (r *policyRig) socket(netns, address string) *net.UDPConn {
 // reaches sends a packet to port 80 of the pod. A second one to port 7 shows when the first would have arrived.
 func (r *policyRig) reaches(from string) bool {
 	r.t.Helper()
-	probed, last, sender := r.socket(r.netns, "0.0.0.0:80"), r.socket(r.netns, "0.0.0.0:7"), r.socket(r.senders, from+":1000")
+	probed := r.socket(r.netns, "0.0.0.0:80")
+	last := r.socket(r.netns, "0.0.0.0:7")
+	sender := r.socket(r.senders, from+":1000")
 	nonce := fmt.Append(nil, time.Now().UnixNano())
 	arrives := func(conn *net.UDPConn, wait time.Duration) bool {
 		conn.SetReadDeadline(time.Now().Add(wait))

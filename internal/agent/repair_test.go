@@ -36,7 +36,8 @@ func newLossRig(t testing.TB, plugin, ipamType string) *lossRig {
 	r := &lossRig{rig: newRig(t)}
 	ipam := map[string]any{"type": ipamType, "subnet": "10.9.0.0/24", "dataDir": filepath.Join(r.dir, "ipam")}
 	if ipamType == "weft-ipam" {
-		r.config["ipam"], ipam = map[string]any{"enabled": true, "order": "lowest"}, map[string]any{"type": ipamType, "range": "10.9.0.0/24"}
+		r.config["ipam"] = map[string]any{"enabled": true, "order": "lowest"}
+		ipam = map[string]any{"type": ipamType, "range": "10.9.0.0/24"}
 	}
 	if out, err := r.command("install").CombinedOutput(); err != nil {
 		t.Fatalf("install the plugin: %v: %s", err, out)

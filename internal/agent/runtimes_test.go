@@ -62,7 +62,8 @@ func TestRuntimeLibraries(t *testing.T) {
 			}
 			r := newRig(t)
 			r.installPlugin()
-			binary, binDir := l.build(t), r.binDir()
+			binary := l.build(t)
+			binDir := r.binDir()
 			r.server.Apply(r.pod("web", "neta"))
 			r.startReady()
 			run := func(version string, calls ...string) {

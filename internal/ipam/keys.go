@@ -67,8 +67,10 @@ func (k *keys) fill(flat *keys) {
 	}
 	k.Probe = cmp.Or(k.Probe, flat.Probe)
 	k.Gateway, k.Space = cmp.Or(k.Gateway, flat.Gateway), cmp.Or(k.Space, flat.Space)
-	k.SliceSize, k.Order = cmp.Or(k.SliceSize, flat.SliceSize), cmp.Or(k.Order, flat.Order)
-	k.Sticky, k.DNS.Domain = k.Sticky || flat.Sticky, cmp.Or(k.DNS.Domain, flat.DNS.Domain)
+	k.SliceSize = cmp.Or(k.SliceSize, flat.SliceSize)
+	k.Order = cmp.Or(k.Order, flat.Order)
+	k.Sticky = k.Sticky || flat.Sticky
+	k.DNS.Domain = cmp.Or(k.DNS.Domain, flat.DNS.Domain)
 	fillList(&k.Exclude, flat.Exclude)
 	fillList(&k.IPRanges, flat.IPRanges)
 	fillList(&k.RangeSets, flat.RangeSets)

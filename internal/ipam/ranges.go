@@ -65,7 +65,8 @@ func (p *parser) ranges(k *keys) {
 		k.forWhereabouts()
 		k.RangeSets = nil
 	}
-	top, gateway := &element{rangeKeys: k.rangeKeys, at: "ipam."}, p.gateway("ipam.gateway", k.Gateway)
+	top := &element{rangeKeys: k.rangeKeys, at: "ipam."}
+	gateway := p.gateway("ipam.gateway", k.Gateway)
 	if !p.fits("ipam.ipRanges", len(k.IPRanges), maxAddresses) || !p.fits("ipam.ranges", len(k.RangeSets), maxAddresses) {
 		return
 	}
@@ -205,7 +206,8 @@ func (p *parser) unusable(top *element, all []*element) Set {
 	for _, e := range lists {
 		for i := 0; i < len(e.Exclude) && p.fits(e.at+"exclude", len(e.Exclude), maxExcludes); i++ {
 			text := e.Exclude[i]
-			field, prefix := fmt.Sprintf("%sexclude[%d]", e.at, i), parsePrefix(text)
+			field := fmt.Sprintf("%sexclude[%d]", e.at, i)
+			prefix := parsePrefix(text)
 			if a := parseAddr(text); a.IsValid() {
 				prefix = netip.PrefixFrom(a, a.BitLen())
 			}

@@ -70,7 +70,8 @@ func (r *Request) setGateway(gateway netip.Addr) {
 }
 
 func (r *Request) addRequested(text string, routers []Router, c *Config) error {
-	a, prefix := parseAddr(text), parsePrefix(text)
+	a := parseAddr(text)
+	prefix := parsePrefix(text)
 	if prefix.IsValid() {
 		a = prefix.Addr()
 	}
@@ -97,7 +98,8 @@ func (r *Request) addRequested(text string, routers []Router, c *Config) error {
 		r.Ranges[free].Requested = a
 	case taken >= 0: // a second address from one range needs a lease too
 		v := r.Ranges[taken]
-		v.Usable, v.Requested = Set{only(a)}, a
+		v.Usable = Set{only(a)}
+		v.Requested = a
 		r.Ranges = append(r.Ranges, v)
 	case namesSubnet(prefix):
 		return fmt.Errorf("%s is the network or broadcast address of %s; request another address", a, prefix.Masked())

@@ -53,7 +53,8 @@ func (p *parser) checkKeys(field string, object []byte, names, more string) {
 	}
 	seen := map[string]bool{}
 	for _, key := range memberNames(object) {
-		at, want := field+"."+strings.Trim(quote(key), `"`), intended(key)
+		at := field + "." + strings.Trim(quote(key), `"`)
+		want := intended(key)
 		switch known := listed(names, key); {
 		case known && seen[strings.ToLower(key)] && listed(limitNames+" range subnet routes", key):
 			p.tolerated(at, "is written twice, so one value would be ignored; keep one")

@@ -28,7 +28,8 @@ func parseAddr(text string) netip.Addr {
 		if start && text[i] == '0' && i+1 < len(text) && text[i+1] != '.' && text[i+1] != ':' {
 			continue
 		}
-		plain, start = append(plain, text[i]), text[i] == '.' || text[i] == ':'
+		plain = append(plain, text[i])
+		start = text[i] == '.' || text[i] == ':'
 	}
 	a, err := netip.ParseAddr(string(plain))
 	if err != nil || a.Zone() != "" {

@@ -14,7 +14,8 @@ import (
 func apiFailures() []testCase {
 	const pods, nads = "pods", "network-attachment-definitions"
 	fault := func(variant, do string, f kubetest.Fault, s step) testCase {
-		s.do, s.verb = do, "ADD"
+		s.do = do
+		s.verb = "ADD"
 		s.act = func(r *Rig) { r.API.Inject(f) }
 		conf := ""
 		if s.timesOut {

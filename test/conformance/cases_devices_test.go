@@ -147,7 +147,8 @@ func claims() testCase {
 
 func claimMismatch() testCase {
 	c := claims()
-	c.variant, c.resources = "resourceName that no claim provides", map[string]string{"default/vf": "single-gpu"}
+	c.variant = "resourceName that no claim provides"
+	c.resources = map[string]string{"default/vf": "single-gpu"}
 	c.steps = []step{{
 		verb: "ADD", calls: []string{ok1, "pb ADD net1"}, gets: map[string]string{"pb ADD net1 deviceID": ""},
 		warn: "gets no device", event: "QuestionableNetworks",

@@ -126,7 +126,8 @@ func (d *disk) check(t *testing.T, verb string, n int, stays bool) {
 func TestSmallDisk(t *testing.T) {
 	kerneltest.Need(t)
 	const most = 40
-	page, failed := os.Getpagesize(), 0
+	page := os.Getpagesize()
+	failed := 0
 	for pages := 1; pages <= most; pages++ {
 		d := newDisk(t)
 		// Large networks make the record span several pages.

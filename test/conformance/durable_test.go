@@ -39,7 +39,8 @@ func TestIntentBeforeConfiguration(t *testing.T) {
 	assert.Equal(t, []string{"", "plugin", "plugin", "plugin"}, order[1:])
 
 	for n := 1; n <= 2; n++ {
-		d, syncs := newDisk(t), 0
+		d := newDisk(t)
+		syncs := 0
 		o := d.trace(t, "ADD", func(c ptrace.Call) syscall.Errno {
 			if c.Name == "fsync" {
 				if syncs++; syncs == n {

@@ -211,7 +211,8 @@ func (sc scenario) run(t *testing.T, tl tools, shift int, killed *atomic.Int64) 
 	}
 	calls := whole.Calls
 	f.complete(t, "DEL") // also kills a sleeping delegate
-	first, step := 1, sc.every
+	first := 1
+	step := sc.every
 	if sc.from != nil {
 		first = sc.from(calls)
 	}

@@ -129,7 +129,10 @@ func (a answer) String() string {
 func (f *fixture) kill(t *testing.T, verb string, when ptrace.Command) answer {
 	t.Helper()
 	return f.call(t, verb, func(ctx context.Context, c *exec.Cmd) (ptrace.Outcome, error) {
-		when.Path, when.Args, when.Dir, when.Env = c.Path, c.Args, c.Dir, c.Env
+		when.Path = c.Path
+		when.Args = c.Args
+		when.Dir = c.Dir
+		when.Env = c.Env
 		when.Files = []*os.File{c.Stdin.(*os.File), c.Stdout.(*os.File), c.Stderr.(*os.File)}
 		return ptrace.Run(ctx, when)
 	})
@@ -158,7 +161,8 @@ func (f *fixture) call(t *testing.T, verb string, run func(context.Context, *exe
 
 	switch verb {
 	case applied, undone, repaired:
-		c.Args, c.Env = append(c.Args, "apply"), c.Env[:1]
+		c.Args = append(c.Args, "apply")
+		c.Env = c.Env[:1]
 		f.write(t, "stdin", f.applyRequest(t, verb))
 	case finished:
 		const key = container + "-eth0"
@@ -166,7 +170,8 @@ func (f *fixture) call(t *testing.T, verb string, run func(context.Context, *exe
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.Args, c.Env = append(c.Args, finished, key), []string{}
+		c.Args = append(c.Args, finished, key)
+		c.Env = []string{}
 		f.write(t, "stdin", map[string]any{"Key": key, "Conf": conf, "Path": f.path})
 	case "GC":
 		if f.removeNetns != nil {

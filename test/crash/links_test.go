@@ -33,7 +33,8 @@ func macvlans(t *testing.T, h *kernel.Netns) func(t *testing.T, tl tools) *fixtu
 		t.Helper()
 		f := realPlugins(t, tl, h, fmt.Sprintf("weft%d", bridges.Add(1)))
 		for _, conf := range f.confs[1:] {
-			conf["type"], conf["master"] = "macvlan", master
+			conf["type"] = "macvlan"
+			conf["master"] = master
 		}
 		f.networks(t, f.confs[0], f.confs[1], f.confs[2])
 		return f
@@ -91,7 +92,9 @@ func TestCrashOfRepair(t *testing.T) {
 		f := plain(t, tl)
 		f.startAgent(t, "neta,netb", "neta,netb")
 		f.plug.real = true
-		present, pod, first := f.present, f.pod(t), ""
+		present := f.present
+		pod := f.pod(t)
+		first := ""
 		f.present = func(t *testing.T, f *fixture) {
 			t.Helper()
 			present(t, f)
@@ -101,7 +104,8 @@ func TestCrashOfRepair(t *testing.T) {
 				t.Fatalf("want net2 with an address, got %+v, %v", links, err)
 			}
 			if now := fmt.Sprint(links[i].MAC, links[i].Addrs[0]); first == "" {
-				first, f.plug.lost = now, apply.Lost{IfName: "net2", Index: links[i].Index}
+				first = now
+				f.plug.lost = apply.Lost{IfName: "net2", Index: links[i].Index}
 			} else if now != first {
 				t.Errorf("net2 has %s, want %s", now, first)
 			}

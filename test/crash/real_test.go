@@ -102,7 +102,8 @@ func TestCrashOfRoutes(t *testing.T) {
 			f.confs[0]["ipam"].(map[string]any)["routes"] = []any{map[string]any{"dst": "0.0.0.0/0"}}
 			// Use separate bridges: a new port can change a bridge's MAC address and fail CHECK.
 			for _, conf := range f.confs[1:] {
-				conf["type"], conf["bridge"] = "bridge", fmt.Sprintf("weft%d", bridges.Add(1))
+				conf["type"] = "bridge"
+				conf["bridge"] = fmt.Sprintf("weft%d", bridges.Add(1))
 				removeBridge(t, h, conf["bridge"].(string))
 			}
 			f.startAgent(t, was, is)
@@ -185,7 +186,8 @@ func realPlugins(t *testing.T, tl tools, h *kernel.Netns, bridge string) *fixtur
 		f.netns = pod.Path()
 	})
 	conf := func(name, subnet string, more map[string]any) map[string]any {
-		more["cniVersion"], more["name"] = "1.1.0", name
+		more["cniVersion"] = "1.1.0"
+		more["name"] = name
 		more["ipam"] = map[string]any{
 			"type": "host-local", "dataDir": f.at("data"),
 			"ranges": []any{[]any{map[string]any{"subnet": subnet}}},

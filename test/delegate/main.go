@@ -118,7 +118,8 @@ func run() (status int, err error) {
 		Type: c.Type, Stdin: string(stdin), PID: os.Getpid(), T: time.Now().UnixNano(),
 	}
 	if c.Detail {
-		e.Env, e.FDs = environment(), descriptors()
+		e.Env = environment()
+		e.FDs = descriptors()
 	}
 	if err := e.write(c.Log); err != nil {
 		return 0, err

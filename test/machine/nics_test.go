@@ -169,7 +169,8 @@ func exchangePackets(t *testing.T, ifName string, pods ...pod) {
 		defer conn.Close()
 		other := 1 - i
 		to := net.UDPAddrFromAddrPort(netip.AddrPortFrom(address(t, pods[other], ifName).Addr(), port))
-		text, buffer := "hello from "+pods[i].name, make([]byte, 64)
+		text := "hello from " + pods[i].name
+		buffer := make([]byte, 64)
 		waitFor(t, "a datagram to "+to.String(), func() bool {
 			if _, err := conn.WriteTo([]byte(text), to); err != nil {
 				return false // no route yet

@@ -92,7 +92,8 @@ func (n *node) addresses(span, conf map[string]any) map[string]any {
 
 func named(name string, conf map[string]any) map[string]any {
 	conf = maps.Clone(conf)
-	conf["cniVersion"], conf["name"] = "1.1.0", name
+	conf["cniVersion"] = "1.1.0"
+	conf["name"] = name
 	return conf
 }
 

@@ -181,7 +181,8 @@ func (n *node) restartPods(t *testing.T) (live []pod, links []map[string]kernel.
 		case err != nil && !strings.Contains(err.Error(), "no IP addresses available"):
 			t.Fatal(err)
 		case err == nil && len(live) < held:
-			live, links = append(live, p), append(links, p.links(t))
+			live = append(live, p)
+			links = append(links, p.links(t))
 		}
 		if after := len(n.staleRecords()); before-after > sweepBound {
 			t.Errorf("one call removed %d records, want at most %d", before-after, sweepBound)

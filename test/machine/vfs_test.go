@@ -43,7 +43,8 @@ func TestVirtualFunctions(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := &nics{Host: c.Host, t: t, pfs: c.pfs}
 			n := newNode(t, t.TempDir())
-			before, vfs := c.snapshot(), c.vfs()
+			before := c.snapshot()
+			vfs := c.vfs()
 			var pods []pod
 			for i, network := range []string{"here", "there"} {
 				at := c.link(vfs[i])

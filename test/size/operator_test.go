@@ -24,7 +24,8 @@ import (
 // newCluster returns a server with a cluster in which Weft is installed.
 func newCluster(t testing.TB, pods int) (*kubetest.Server, realistic.Cluster) {
 	t.Helper()
-	server, c := kubetest.New(t), realistic.Cluster{Pods: pods, Network: "default/data"}
+	server := kubetest.New(t)
+	c := realistic.Cluster{Pods: pods, Network: "default/data"}
 	server.Withhold("ciliumnodes", true)
 	server.Apply(c.NAD())
 	server.Apply(`
@@ -109,7 +110,8 @@ func freeAddress(t testing.TB) string {
 // awaitEndpoints waits until the operator has published a number of different addresses.
 func awaitEndpoints(t testing.TB, server *kubetest.Server, log *logstest.Buffer, want int) {
 	t.Helper()
-	published, seen := map[string]bool{}, 0
+	published := map[string]bool{}
+	seen := 0
 	eventually.Within(t, 15*time.Minute, "the endpoints", func() error {
 		for _, r := range server.Requests()[seen:] {
 			seen++

@@ -204,7 +204,8 @@ func admit(t *testing.T, documents []string) (all []string) {
 				all = append(all, verdict(severity, rule.ID(suffix.FindStringSubmatch(message)[1])))
 			}
 		}
-		req.Operation, req.OldObject.Raw = admissionv1.Update, raw
+		req.Operation = admissionv1.Update
+		req.OldObject.Raw = raw
 		req.Object.Raw = must(yaml.YAMLToJSON([]byte(strings.Replace(document, "metadata: {", "metadata: {labels: {a: b}, ", 1))))
 		if v := must(webhook.Validate(req, kinds)); len(v.Errors)+len(v.Warnings) > 0 {
 			t.Errorf("labelling the %s has the verdict %+v, want none", meta.Kind, v)

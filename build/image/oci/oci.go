@@ -169,7 +169,8 @@ func (f File) writeTo(layer *tar.Writer) error {
 		h.Mode = 0o777
 		return layer.WriteHeader(h)
 	case f.Source == "":
-		h.Typeflag, h.Name = tar.TypeDir, f.Name+"/"
+		h.Typeflag = tar.TypeDir
+		h.Name = f.Name + "/"
 		return layer.WriteHeader(h)
 	}
 	source, err := os.Open(f.Source)

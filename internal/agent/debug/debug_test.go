@@ -132,7 +132,8 @@ func TestAnswers(t *testing.T) {
 	wantWeb := web
 	wantWeb.Sandboxes = []Sandbox{web.Sandboxes[0]}
 	wantWeb.Sandboxes[0].Attachments = append([]Attachment{}, web.Sandboxes[0].Attachments...)
-	wantWeb.Sandboxes[0].Attachments[1].Addresses, wantWeb.Sandboxes[0].Attachments[1].Plugins = []string{}, []string{}
+	wantWeb.Sandboxes[0].Attachments[1].Addresses = []string{}
+	wantWeb.Sandboxes[0].Attachments[1].Plugins = []string{}
 	db := Pod{Namespace: "other", Name: "db", Sandboxes: []Sandbox{}}
 	pods, err := client.Pods(t.Context(), "", "")
 	check(t, "all pods", pods, err, &PodsAnswer{Head: head, Pods: []Pod{wantWeb, db}})

@@ -28,7 +28,8 @@ func (v *View) Top() debug.Top {
 		t.CleanupRetries = append(t.CleanupRetries, out)
 	}
 	if v.Devices != nil {
-		t.Driver, t.Devices = true, v.Devices()
+		t.Driver = true
+		t.Devices = v.Devices()
 	}
 	if v.VMIs != nil {
 		differ, known := v.VMIs()

@@ -26,7 +26,8 @@ type Driver struct {
 
 // Driver registers the network driver's metrics, which do not exist otherwise. devices is called on each scrape.
 func (m *Metrics) Driver(devices func() []debug.DeviceCount) *Driver {
-	r, buckets := m.registry, []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 1.5, 2.5, 5, 10, 30, 45}
+	r := m.registry
+	buckets := []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 1.5, 2.5, 5, 10, 30, 45}
 	r.Read("weft_driver_devices", "Network devices on this node that are free (the pool label is then empty) or prepared for a claim.", func(emit prom.Emit) {
 		for _, d := range devices() {
 			emit(float64(d.Count), d.Manager, d.Pool, d.State)

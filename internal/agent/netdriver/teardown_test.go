@@ -90,7 +90,8 @@ func (f *fakeDetacher) calls() []string {
 // Failures are retried.
 func TestTeardown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		records, h := &fakeRecords{}, &fakeDetacher{}
+		records := &fakeRecords{}
+		h := &fakeDetacher{}
 		e := newTeardown(records)
 		ctx, cancel := context.WithCancel(t.Context())
 		go e.run(ctx, h, slog.New(slog.DiscardHandler))
@@ -149,7 +150,8 @@ func (s *slowDetacher) DetachIf(ctx context.Context, id string, over func() bool
 // A record appears and disappears while another sandbox is being detached.
 func TestTeardownShortLivedRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		records, h := &fakeRecords{}, &slowDetacher{wait: make(chan struct{})}
+		records := &fakeRecords{}
+		h := &slowDetacher{wait: make(chan struct{})}
 		e := newTeardown(records)
 		ctx, cancel := context.WithCancel(t.Context())
 		go e.run(ctx, h, slog.New(slog.DiscardHandler))

@@ -89,7 +89,8 @@ func (t *Tracker) Set(name string, ok bool, why string) {
 		return
 	}
 	if c.OK != ok {
-		c.OK, c.Since = ok, t.now()
+		c.OK = ok
+		c.Since = t.now()
 	}
 	c.Why = why
 	t.notify()

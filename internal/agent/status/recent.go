@@ -130,7 +130,8 @@ func (r *Recent) Fail(part, pod, text string, detail cause.Detail) {
 	now := r.now()
 	f := debug.LastFault{At: now, First: now, Count: 1, Part: part, Pod: pod, Text: text, Detail: detail}
 	if i := slices.IndexFunc(r.failures, func(o debug.LastFault) bool { return o.Part == part && o.Pod == pod && o.Text == text }); i >= 0 {
-		f.First, f.Count = r.failures[i].First, r.failures[i].Count+1
+		f.First = r.failures[i].First
+		f.Count = r.failures[i].Count + 1
 		r.failures = slices.Delete(r.failures, i, i+1)
 	}
 	if len(r.failures) == maxFailures {

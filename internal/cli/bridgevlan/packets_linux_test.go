@@ -117,7 +117,8 @@ type host struct{ netns, link string }
 // attach starts a pod with the real bridge plugin.
 func attach(t *testing.T, keys string, tag int) host {
 	t.Helper()
-	pod, plugins := host{kerneltest.RemovableNetns(t), "net1"}, binaries.Plugins(t, "bridge")
+	pod := host{kerneltest.RemovableNetns(t), "net1"}
+	plugins := binaries.Plugins(t, "bridge")
 	cmd := exec.Command(filepath.Join(plugins, "bridge"))
 	cmd.Stdin = strings.NewReader(config(keys))
 	id := fmt.Sprint(time.Now().UnixNano())
@@ -170,7 +171,8 @@ func (n *node) wantTraffic(t *testing.T, pods [2]host, reaches, hears string) {
 	if _, err := net.InterfaceByName("br1.20"); err == nil {
 		hosts["node"] = host{nodeNetns, "br1.20"}
 	}
-	pod, conns := pods[0].listen(t), map[string]*net.UDPConn{}
+	pod := pods[0].listen(t)
+	conns := map[string]*net.UDPConn{}
 	defer pod.Close()
 	for name, h := range hosts {
 		conns[name] = h.listen(t)
@@ -178,7 +180,9 @@ func (n *node) wantTraffic(t *testing.T, pods [2]host, reaches, hears string) {
 	}
 	const self, minRounds = "self", 3
 	everyone := netip.AddrPortFrom(netip.MustParseAddr("255.255.255.255"), port)
-	reached, heard, rounds := map[string]bool{}, map[string]bool{}, 0
+	reached := map[string]bool{}
+	heard := map[string]bool{}
+	rounds := 0
 	eventually.Within(t, timeout, "the pod's traffic", func() error {
 		_, err := pod.WriteToUDPAddrPort([]byte(self), everyone)
 		for name, conn := range conns {

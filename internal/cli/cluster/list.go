@@ -35,7 +35,8 @@ func (s Selection) List(ctx context.Context, resource rest.Resource, namespace s
 func Nodes(ctx context.Context, api rest.Finder, q rest.Query) (nodes []corev1.Node, _ error) {
 	q.Resource = rest.Nodes()
 	err := rest.Visit(ctx, api, q, func(node corev1.Node) {
-		node.ManagedFields, node.Status.Images = nil, nil
+		node.ManagedFields = nil
+		node.Status.Images = nil
 		nodes = append(nodes, node)
 	})
 	if err != nil {

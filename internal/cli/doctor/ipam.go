@@ -19,7 +19,8 @@ import (
 
 // checkIPAM checks that Weft can allocate addresses for the networks that need it.
 func (d *ClusterDoctor) checkIPAM(ctx context.Context) {
-	pools, networks := get.Pools(d.nads, d.agents), get.NeededPlugins(d.nads)[ipam.Type]
+	pools := get.Pools(d.nads, d.agents)
+	networks := get.NeededPlugins(d.nads)[ipam.Type]
 	if len(pools.Pools)+len(networks) == 0 {
 		return
 	}

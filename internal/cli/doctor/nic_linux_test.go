@@ -47,7 +47,8 @@ func newFakeNIC(t *testing.T) fakeNIC {
 }
 
 func TestDescribeNIC(t *testing.T) {
-	c, sysfs := newFakeNIC(t), t.TempDir()
+	c := newFakeNIC(t)
+	sysfs := t.TempDir()
 	c.ChangeFunction(kerneltest.VFAddr("0000:03:00.0", 0), func(f *pci.Function) { f.IOMMUGroup = "17" })
 	driver := filepath.Join(sysfs, "bus/pci/drivers", functionOf(t, c).Driver, "module")
 	if err := os.MkdirAll(driver, 0o755); err != nil {
@@ -105,7 +106,8 @@ func TestDescribeNICErrors(t *testing.T) {
 		}
 	}
 	c.Fail("VF", errors.New("the NIC does not answer"))
-	c.mode, c.err = "switchdev", nil
+	c.mode = "switchdev"
+	c.err = nil
 	n, err := doctor.DescribeNIC(c, t.TempDir(), "ens1f0")
 	if err != nil {
 		t.Fatal(err)

@@ -50,7 +50,8 @@ func (d *ClusterDoctor) checkRemoval() (everywhere bool) {
 		case agent.Ready():
 			done = append(done, node.Name)
 		default:
-			waiting, example = append(waiting, node.Name), agent
+			waiting = append(waiting, node.Name)
+			example = agent
 		}
 	}
 

@@ -32,7 +32,8 @@ const rewordingObjects = `{kind: NetworkAttachmentDefinition, metadata: {name: l
 
 // Each event is sent once with a text that says nothing, and once with one that suggests other causes.
 func TestRewordingDoesNotChangeTheDiagnosis(t *testing.T) {
-	net1, held := cause.Detail{Network: "default/lan", Interface: "net1"}, "192.0.2.7"
+	net1 := cause.Detail{Network: "default/lan", Interface: "net1"}
+	held := "192.0.2.7"
 
 	for name, c := range map[string]struct {
 		pod, reason string

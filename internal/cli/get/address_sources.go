@@ -148,7 +148,8 @@ func (l *AddressList) addClaim(c *addressedClaim) {
 	for _, d := range c.Status.Devices {
 		a := Address{Kind: claimKind, Network: "pool:" + d.Pool, Interface: d.NetworkData.InterfaceName}
 		if node, pool, ok := strings.Cut(d.Pool, "/"); ok {
-			a.Node, a.Network = node, "pool:"+pool
+			a.Node = node
+			a.Network = "pool:" + pool
 		}
 		if vlan := c.vlan(d.Pool, d.Device); vlan != 0 {
 			a.Network += ",vlan:" + strconv.Itoa(vlan)

@@ -86,7 +86,8 @@ func Truncated(n int, what string) []string {
 
 // WriteTable prints the state.
 func (s *NodeState) WriteTable(w io.Writer) error {
-	n, p := &s.State, output.Page{W: w}
+	n := &s.State
+	p := output.Page{W: w}
 	ready := "ready"
 	if !n.Ready {
 		ready = "not ready"

@@ -275,7 +275,8 @@ func allocated(r devices.Result, status []preparedDevice) (AllocatedDevice, bool
 			d.Ready = d.Ready || (c.Type == "Ready" && c.Status == "True")
 		}
 		if s.NetworkData != nil {
-			d.Interface, ours = s.NetworkData.InterfaceName, ours || ok
+			d.Interface = s.NetworkData.InterfaceName
+			ours = ours || ok
 		}
 	}
 	return d, ours

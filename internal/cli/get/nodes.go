@@ -88,7 +88,8 @@ func NodeHealth(node *corev1.Node, agent *cluster.Agent, needed map[string][]str
 	n := Node{Name: node.Name, Runtime: node.Status.NodeInfo.ContainerRuntimeVersion, Plugins: []string{}, MissingPlugins: []string{}}
 	n.Problem, n.Remedy = agent.Problem()
 	if problem := cluster.NodeProblem(node); problem != "" {
-		n.Problem, n.Remedy = strings.TrimSuffix("the node "+problem+"; "+n.Problem, "; "), "kubectl describe node "+node.Name
+		n.Problem = strings.TrimSuffix("the node "+problem+"; "+n.Problem, "; ")
+		n.Remedy = "kubectl describe node " + node.Name
 		if cluster.CannotFindWeftCNI(problem) {
 			n.Remedy = cluster.WeftCNIRemedy(node, agent)
 		}

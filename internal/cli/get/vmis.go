@@ -295,7 +295,8 @@ func (l *VMIList) Explain(name string) (*VMIExplanation, error) {
 
 // WriteTable prints the explanation: every value, its source and the rule that chose it.
 func (e *VMIExplanation) WriteTable(w io.Writer) error {
-	m, p := &e.VMI, output.Page{W: w}
+	m := &e.VMI
+	p := output.Page{W: w}
 	p.Line("VMI %s/%s: %s, guest agent %s", m.Namespace, m.Name, m.State, m.Agent)
 	if m.Node != "" {
 		p.Line("  node %s, pod %s", m.Node, output.Dash(m.Pod))

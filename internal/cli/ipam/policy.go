@@ -135,7 +135,8 @@ func (g guard) binding() *admissionv1.ValidatingAdmissionPolicyBinding {
 
 // await waits until the API server enforces the guard, or no longer does.
 func (m *migration) await(ctx context.Context, g guard, enforced bool) error {
-	g.probe.Method, g.probe.Query = http.MethodPost, url.Values{"dryRun": {metav1.DryRunAll}}
+	g.probe.Method = http.MethodPost
+	g.probe.Query = url.Values{"dryRun": {metav1.DryRunAll}}
 	err := wait.PollUntilContextTimeout(ctx, 200*time.Millisecond, time.Minute, true, func(ctx context.Context) (bool, error) {
 		failure, failed := errors.AsType[*rest.Error](m.api.Do(ctx, g.probe, nil))
 		switch {

@@ -40,8 +40,10 @@ func (s *snapshot) reported(stored []use) []use {
 
 	var all []use
 	for _, name := range slices.Sorted(maps.Keys(s.pods)) {
-		p, ignored := s.pods[name], 0
-		requests, taken := p.requests(), map[*subnet]int{}
+		p := s.pods[name]
+		ignored := 0
+		requests := p.requests()
+		taken := map[*subnet]int{}
 		for _, e := range p.status() {
 			for _, text := range e.IPs {
 				ip, _ := netip.ParseAddr(text)
@@ -49,7 +51,8 @@ func (s *snapshot) reported(stored []use) []use {
 				if i < 0 {
 					continue
 				}
-				n, known := &byNetwork[e.Name][i], confirmed[podAddress{p.Metadata.UID, ip}]
+				n := &byNetwork[e.Name][i]
+				known := confirmed[podAddress{p.Metadata.UID, ip}]
 				taken[n]++
 				if !known && taken[n] > requests[e.Name] {
 					ignored++

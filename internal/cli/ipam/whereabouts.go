@@ -74,7 +74,8 @@ func newPool(namespace, name string, subnet netip.Prefix) *pool {
 	p.Kind = pools().Kind
 	p.Namespace = namespace
 	p.Name = name
-	p.Spec.Range, p.Spec.Allocations = subnet, map[string]allocation{}
+	p.Spec.Range = subnet
+	p.Spec.Allocations = map[string]allocation{}
 	return p
 }
 

@@ -62,7 +62,8 @@ func TestLineAt(t *testing.T) {
 			continue
 		}
 		pod := set.Pods[0]
-		value, mark := pod.Annotations["a"], pod.Marks["metadata.annotations.a"]
+		value := pod.Annotations["a"]
+		mark := pod.Marks["metadata.annotations.a"]
 		seen := 0
 		for i, c := range value {
 			if c >= '1' && c <= '4' {

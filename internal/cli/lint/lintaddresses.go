@@ -44,7 +44,8 @@ func (w *World) checkAddresses(devices map[string][]dravalidate.Device) []rule.F
 	var networks []*validate.Addressing
 	for _, nad := range w.Set.NADs {
 		a := validate.Addresses(nad.Ref, nad.Config, (&node{w: w}).read)
-		c.networks[nad.Ref], networks = &a, append(networks, &a)
+		c.networks[nad.Ref] = &a
+		networks = append(networks, &a)
 	}
 	c.warnings = checkOverlaps(networks)
 	for i := range w.Set.Pods {

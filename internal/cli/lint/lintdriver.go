@@ -136,7 +136,8 @@ func (o driverObject) configuration() (found []Finding, node v2alpha1.CiliumNetw
 
 // decodeSpec decodes the part of an object's spec that matches T, and reports the rest.
 func decodeSpec[T any](c *schemaChecker) (*T, bool) {
-	spec, into := child(c.object.node, "spec"), new(T)
+	spec := child(c.object.node, "spec")
+	into := new(T)
 	if spec == nil {
 		c.report(rule.InvalidDriverConfig, c.object.node.Line, "spec", "is missing")
 		return nil, false

@@ -166,7 +166,8 @@ kind: CiliumNetworkDriverNodeConfig
 metadata: {name: n1}
 spec: {driverName: other.example.com}
 `)
-	template, claim := "ResourceClaimTemplate default/sriov-claim: spec.spec.devices.config", "ResourceClaim ns/c: spec.devices.config"
+	template := "ResourceClaimTemplate default/sriov-claim: spec.spec.devices.config"
+	claim := "ResourceClaim ns/c: spec.devices.config"
 	compareFindings(t, []string{
 		"claims.yaml:14: fault: " + template + "[0].opaque.parameters.vlan: 4095 is out of range; use 1 to 4094, or 0 to leave the VLAN unchanged",
 		"claims.yaml:15: fault: " + template + "[0].opaque.parameters.vlann: unknown parameter",
@@ -290,7 +291,8 @@ func TestLintIPAMNetwork(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r, got := w.Lint(t.Context()), ""
+		r := w.Lint(t.Context())
+		got := ""
 		for _, f := range append(r.Faults, r.Warnings...) {
 			if strings.HasSuffix(f.Field, ".ipamNetwork") {
 				got = f.Text

@@ -15,7 +15,8 @@ func TestLintAddressSpacesAndClaims(t *testing.T) {
 	plugin := func(ipam, keys string) string {
 		return `"type":"macvlan","master":"eth1","ipam":{"type":"` + ipam + `","range":"10.0.0.0/24"` + keys + `}`
 	}
-	leased, old := plugin("weft-ipam", ""), nadDoc("old", plugin("whereabouts", ""))
+	leased := plugin("weft-ipam", "")
+	old := nadDoc("old", plugin("whereabouts", ""))
 	for _, c := range []struct{ name, input, want string }{
 		{"persistent addresses", nadDoc("vms", `"name":"vms",`+persistent+leased), ""},
 		{"persistent addresses in a chain", nadDoc("vms", `"name":"vms",`+persistent+`"plugins":[{`+persistent+leased+`}]`), ""},

@@ -29,10 +29,12 @@ func newNetworkService(o manifests.Object, namespace string) *networkService {
 	if o.Kind != "Service" {
 		return nil
 	}
-	meta, s := child(o.Node, "metadata"), &networkService{source: o}
+	meta := child(o.Node, "metadata")
+	s := &networkService{source: o}
 	s.Namespace, s.Name = cmp.Or(textAt(meta, "namespace"), namespace, "default"), textAt(meta, "name")
 	s.Labels, s.Annotations = stringMap(child(meta, "labels")), stringMap(child(meta, "annotations"))
-	s.Spec.Selector, s.Spec.ClusterIP = stringMap(child(o.Node, "spec", "selector")), textAt(o.Node, "spec", "clusterIP")
+	s.Spec.Selector = stringMap(child(o.Node, "spec", "selector"))
+	s.Spec.ClusterIP = textAt(o.Node, "spec", "clusterIP")
 	s.Spec.Type = corev1.ServiceType(textAt(o.Node, "spec", "type"))
 	if !service.Annotated(&s.Service) {
 		return nil
@@ -55,7 +57,8 @@ func (w *World) noteSlice(o manifests.Object) {
 	if o.Kind != "EndpointSlice" {
 		return
 	}
-	meta, slice := child(o.Node, "metadata"), &discoveryv1.EndpointSlice{}
+	meta := child(o.Node, "metadata")
+	slice := &discoveryv1.EndpointSlice{}
 	slice.Labels = stringMap(child(meta, "labels"))
 	if endpoints := child(o.Node, "endpoints"); endpoints != nil && len(endpoints.Content) > 0 {
 		slice.Endpoints = []discoveryv1.Endpoint{{}}

@@ -26,7 +26,8 @@ func TestSweepFindsWhatComparingAllPairsFinds(t *testing.T) {
 			first := random.IntN(40)
 			spans[i] = span{&validate.Range{Interval: ipam.Interval{First: addr(first), Last: addr(first + random.IntN(15))}}, i, fmt.Sprint(random.IntN(3))}
 		}
-		pairs, paired := overlaps(spans), map[int]bool{}
+		pairs := overlaps(spans)
+		paired := map[int]bool{}
 		if len(pairs) > 2*len(spans) {
 			t.Fatalf("%d pairs for %d spans, want at most two for each", len(pairs), len(spans))
 		}

@@ -64,14 +64,17 @@ func TestEveryRuleIsReportedUnderItsID(t *testing.T) {
 	bridge := func(ipam string) string {
 		return nadDoc("lan", `"type":"bridge","ipam":{"type":"host-local",`+ipam+`}`)
 	}
-	lan, pod := macvlan("lan", "weft-ipam", subnet), podDoc("p", "")
-	gateway, wide := subnet+`,"gateway":"10.0.0.1"`, `,"routes":[{"dst":"172.16.0.0/12"}]`
+	lan := macvlan("lan", "weft-ipam", subnet)
+	pod := podDoc("p", "")
+	gateway := subnet + `,"gateway":"10.0.0.1"`
+	wide := `,"routes":[{"dst":"172.16.0.0/12"}]`
 	running := func(pod, ip string) string { return edit(pod, "kind:", "status: {podIPs: [{ip: '"+ip+"'}]}, kind:") }
 	chain := func(ipam, next string) string {
 		return nadDoc("lan", `"plugins":[{"type":"macvlan","ipam":{"type":"weft-ipam"`+ipam+`}},{"type":`+next+`}]`)
 	}
 	noIPv6 := func(link string) string { return `"tuning","sysctl":{"net.ipv6.conf.` + link + `.disable_ipv6":"1"}` }
-	far, both := macvlan("far", "weft-ipam", `,"range":"10.1.0.0/24"`+wide), podDoc("p", `},{"name":"far"`)
+	far := macvlan("far", "weft-ipam", `,"range":"10.1.0.0/24"`+wide)
+	both := podDoc("p", `},{"name":"far"`)
 	class := "---\n{apiVersion: resource.k8s.io/v1, kind: DeviceClass, metadata: {name: vf}, spec: {selectors: [{cel: {expression: 'device.driver == \"networkdriver.cilium.io\"'}}]}}\n"
 	service := "---\n{apiVersion: v1, kind: Service, metadata: {name: s, annotations: {k8s.v1.cni.cncf.io/service-network: lan, weftnet.github.io/selector: app=db}}, spec: {clusterIP: None}}\n"
 	selected := "---\n{apiVersion: discovery.k8s.io/v1, kind: EndpointSlice, endpoints: [{addresses: [10.244.0.2]}], " +
@@ -227,7 +230,8 @@ func TestEveryRuleIsReportedUnderItsID(t *testing.T) {
 
 func TestAnnotationSuppressesARuleForOneObject(t *testing.T) {
 	const ip = `,"ips":["10.0.0.5/24"]`
-	lan, surging := macvlan("lan", "weft-ipam", `,"range":"10.0.0.0/24"`), deploymentDoc("", ip)
+	lan := macvlan("lan", "weft-ipam", `,"range":"10.0.0.0/24"`)
+	surging := deploymentDoc("", ip)
 	ignore := func(text, before, ids string) string {
 		return strings.Replace(text, before, before+rule.IgnoreAnnotation+": '"+ids+"', ", 1)
 	}

@@ -42,7 +42,8 @@ func resolved(n *yaml.Node) *yaml.Node {
 	for m := range yamltext.Merged(n) {
 		for key, value := range pairs(m) {
 			if !merges(key) && (m == n || !have[key.Value]) {
-				have[key.Value], content = true, append(content, key, value)
+				have[key.Value] = true
+				content = append(content, key, value)
 			}
 		}
 	}
@@ -68,7 +69,8 @@ func listAt(n *yaml.Node, path ...string) []*yaml.Node { return elements(child(n
 func fieldLine(n *yaml.Node, field string) int {
 	line := n.Line
 	for n != nil && field != "" {
-		parent, path := resolved(n), strings.TrimPrefix(field, ".")
+		parent := resolved(n)
+		path := strings.TrimPrefix(field, ".")
 		n = nil
 		if i, rest, ok := index(path); ok && i >= 0 && i < len(elements(parent)) {
 			n = parent.Content[i]

@@ -76,7 +76,8 @@ type migration struct {
 // readMultus reads the first Multus configuration and warns about others.
 func (m *migration) readMultus() {
 	check := checks.MultusConf
-	m.keys, m.from = &netconf.Object{}, map[string]string{}
+	m.keys = &netconf.Object{}
+	m.from = map[string]string{}
 	for _, c := range m.Files {
 		path := filepath.Join(m.ConfDir, c.Name)
 		switch {

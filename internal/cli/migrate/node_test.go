@@ -357,7 +357,8 @@ func TestMigrateClusterObjects(t *testing.T) {
 	h.Write("run/cni/dhcp.sock", "")
 	h.Program("dhcp")
 	h.Program("vlan")
-	bad.nads, bad.pods = bad.nads[1:], nil
+	bad.nads = bad.nads[1:]
+	bad.pods = nil
 	doctortest.Expect(t, run(bad), "ok dhcp: /run/cni/dhcp.sock exists")
 
 	c := run(&fakeCluster{err: errors.New("not for you")})

@@ -21,7 +21,8 @@ func TestRefusedProbePodLeavesItsSizesToTheLimitRange(t *testing.T) {
 	server, api, o := newCluster(t, "{}")
 	server.Apply(fmt.Sprintf(annotatedNAD, "resourceName", "a.io/vf"))
 	server.Inject(kubetest.Fault{Verb: "create", Resource: "pods", Times: 1, Status: http.StatusForbidden})
-	o.Nodes, o.Timeout = []string{"n1"}, time.Millisecond
+	o.Nodes = []string{"n1"}
+	o.Timeout = time.Millisecond
 	if _, err := Run(t.Context(), api, o); err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +57,8 @@ func TestOnlyNodesOfTheNADsSelectorAreProbed(t *testing.T) {
 		server.Apply(fmt.Sprintf(annotatedNAD, "nodeSelector", c.selector))
 		server.Apply(`{kind: Node, metadata: {name: n3, labels: {zone: b, fast: ""}}}`)
 		server.Apply(`{kind: Node, metadata: {name: n4, labels: {zone: a}}}`)
-		o.Nodes, o.MaxNodes = strings.Fields(c.named), 1
+		o.Nodes = strings.Fields(c.named)
+		o.MaxNodes = 1
 		run := &check{Options: o, api: api}
 		if err := run.prepare(t.Context()); err != nil {
 			t.Fatal(err)

@@ -40,7 +40,8 @@ func (c *check) findConflicts(ctx context.Context) {
 
 // addGateways reports the gateways that do not answer, except to nodes whose own fault is known.
 func (c *check) addGateways(r *Report) {
-	silent, routed := map[netip.Addr][]string{}, map[netip.Addr]bool{}
+	silent := map[netip.Addr][]string{}
+	routed := map[netip.Addr]bool{}
 	for _, m := range c.working() {
 		for _, g := range m.Gateways {
 			if !g.Answers && m.Fault == "" {

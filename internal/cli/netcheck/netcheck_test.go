@@ -105,7 +105,8 @@ func TestANodeThatAloneReachesNobodyIsAtFault(t *testing.T) {
 		"n1-n2 n1-n3": "n1 is at fault", "n1-n3 n2-n3": "n3 is at fault", "n1-n2": "n1 cannot reach n2", "n1-n2 n1-n3 n2-n3": "n1 cannot reach n2",
 	} {
 		_, api, o := newCluster(t, "{}")
-		c, names := &check{Options: o, api: api}, []string{"n1", "n2", "n3"}
+		c := &check{Options: o, api: api}
+		names := []string{"n1", "n2", "n3"}
 		for _, from := range names {
 			m := &member{Node: Node{Name: from}, seen: &corev1.Pod{}}
 			for _, to := range names {
@@ -169,7 +170,9 @@ func TestRefusals(t *testing.T) {
 		"no weft-agent pod":      {},
 	} {
 		server, api, o := newCluster(t, cmp.Or(c.ipam, "{}"))
-		o.Nodes, o.IPs, o.Image = c.nodes, c.ips, ""
+		o.Nodes = c.nodes
+		o.IPs = c.ips
+		o.Image = ""
 		if _, err := Run(t.Context(), api, o); err == nil || !strings.Contains(err.Error(), want) || server.Count("create", "") > 0 {
 			t.Errorf("error = %v, want %q and no pods", err, want)
 		}
@@ -180,7 +183,8 @@ func TestHostDeviceNeedsNodes(t *testing.T) {
 	for _, plugin := range []string{"host-device", "sriov"} {
 		server, api, o := newCluster(t, "{}")
 		server.Apply(`{kind: NetworkAttachmentDefinition, metadata: {name: nic}, spec: {config: '{"type":"` + plugin + `"}'}}`)
-		o.Network, o.Timeout = "nic", time.Millisecond
+		o.Network = "nic"
+		o.Timeout = time.Millisecond
 		if _, err := Run(t.Context(), api, o); err == nil || !strings.Contains(err.Error(), "use --node") || server.Count("create", "") > 0 {
 			t.Errorf("%s: error = %v, want a refusal and no pods", plugin, err)
 		}

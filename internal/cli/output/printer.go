@@ -93,7 +93,8 @@ func (p *Printer) Print(w io.Writer, r Result) error {
 	case p.format == "yaml" && p.previous != "":
 		out = "---\n" + text
 	}
-	p.previous, p.names = text, r.Names
+	p.previous = text
+	p.names = r.Names
 	if _, err := io.WriteString(w, out); err != nil {
 		return fmt.Errorf("write output: %w", err)
 	}

@@ -48,7 +48,8 @@ func command(t *testing.T, user bool, args ...string) *exec.Cmd {
 // be unreadable.
 func bins(t *testing.T, user bool) []string {
 	t.Helper()
-	weft, plugins := binaries.Weft(t, "weft", "weft-cni", "weft-planner"), binaries.Plugins(t)
+	weft := binaries.Weft(t, "weft", "weft-cni", "weft-planner")
+	plugins := binaries.Plugins(t)
 	if !user || os.Geteuid() != 0 {
 		return []string{weft, plugins}
 	}

@@ -129,7 +129,8 @@ func toInterface(l kernel.Link) Interface {
 
 // pluginTimes returns each attachment's time from its Attempting phase to its first Done phase.
 func pluginTimes(phases []journal.Phase) map[int]time.Duration {
-	begun, took := map[int]time.Time{}, map[int]time.Duration{}
+	begun := map[int]time.Time{}
+	took := map[int]time.Duration{}
 	for _, p := range phases {
 		_, running := begun[p.Item]
 		_, done := took[p.Item]

@@ -139,10 +139,12 @@ func ownProcesses() ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	parents, names := map[int]int{}, map[int]string{}
+	parents := map[int]int{}
+	names := map[int]string{}
 	for _, pid := range pids {
 		if p, err := proc.ReadStat(pid); err == nil {
-			names[pid], parents[pid] = p.Name, p.Parent
+			names[pid] = p.Name
+			parents[pid] = p.Parent
 		}
 	}
 	var all []string

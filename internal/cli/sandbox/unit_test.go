@@ -199,7 +199,8 @@ func TestWriteWide(t *testing.T) {
 			To: Endpoint{"default/a", "net1", netip.MustParseAddr("10.1.0.1"), 2}, Error: "nothing arrived",
 		},
 	}
-	r.Faults, r.TakenDown = []string{"file x.yaml:3: broken"}, true
+	r.Faults = []string{"file x.yaml:3: broken"}
+	r.TakenDown = true
 	const want = `POD        INTERFACE  NETWORK    MAC                ADDRESSES               SETUP TIME
 default/a  eth0       pods       02:00:00:00:00:01  10.0.0.2/24,fd00::2/64  12.3ms
 default/a  net1       default/x  02:00:00:00:00:02  -                       <0.1ms

@@ -139,7 +139,9 @@ func (term *terminal) start(how string) {
 	term.t.Helper()
 	term.cmd = exec.CommandContext(term.t.Context(), os.Args[0])
 	term.cmd.Env = append(os.Environ(), helperEnv+"="+how)
-	term.cmd.Stdin, term.cmd.Stdout, term.cmd.Stderr = term.slave, term.slave, &term.stderr
+	term.cmd.Stdin = term.slave
+	term.cmd.Stdout = term.slave
+	term.cmd.Stderr = &term.stderr
 	term.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	if err := term.cmd.Start(); err != nil {
 		term.t.Fatal(err)

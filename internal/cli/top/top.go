@@ -151,7 +151,8 @@ func asciiOnly(s string) string {
 
 // summary returns the lines above the sections.
 func (f Frame) summary() []styledLine {
-	n, t := &f.Now.State, &f.Now.Top
+	n := &f.Now.State
+	t := &f.Now.Top
 	ready := styledLine{fmt.Sprintf("node %s  ready", n.Name), bold}
 	for _, c := range n.Conditions {
 		if !c.OK {

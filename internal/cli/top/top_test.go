@@ -64,7 +64,8 @@ func busyNode() *debug.TopAnswer {
 // before is the same node ten seconds earlier.
 func before(started time.Time) *debug.TopAnswer {
 	s := busyNode()
-	s.Now, s.State.Started = at.Add(-10*time.Second), started
+	s.Now = at.Add(-10 * time.Second)
+	s.State.Started = started
 	s.Top.Calls = []debug.Calls{{Name: "ADD", Total: 95}, {Name: "ADD macvlan", Total: 200}}
 	return s
 }
@@ -72,9 +73,12 @@ func before(started time.Time) *debug.TopAnswer {
 func TestGoldenFrames(t *testing.T) {
 	hostile := busyNode()
 	hostile.Top.Faults = []debug.LastFault{{At: at, Count: 1, Part: "plan", Pod: "web/x\x1b]0;owned\a", Text: "\x1b[2J\x1b[1;1Hroot# ünïcode \u202e\r\n" + string([]byte{0xff})}}
-	hostile.Top.Progress, hostile.Top.Calls, hostile.Top.CleanupRetries = nil, nil, nil
+	hostile.Top.Progress = nil
+	hostile.Top.Calls = nil
+	hostile.Top.CleanupRetries = nil
 	broken := busyNode()
-	broken.State.Ready, broken.State.Conditions = false, []debug.Condition{{Name: "primaryConf", Why: "no configuration in /etc/cni/net.d"}}
+	broken.State.Ready = false
+	broken.State.Conditions = []debug.Condition{{Name: "primaryConf", Why: "no configuration in /etc/cni/net.d"}}
 	broken.Top = debug.Top{Slots: debug.Slots{Fault: "look at lanes: permission denied"}}
 	unreachable := fmt.Errorf("ask agent at /run/weft/debug.sock: %w", debug.ErrNoAgent)
 	for name, f := range map[string]Frame{
@@ -113,7 +117,9 @@ func TestFrameFitsTerminal(t *testing.T) {
 		s := busyNode()
 		text := rapid.String()
 		for i := range s.Top.Faults {
-			s.Top.Faults[i].Text, s.Top.Faults[i].Pod, s.Top.Faults[i].Part = text.Draw(t, "text"), text.Draw(t, "pod"), text.Draw(t, "part")
+			s.Top.Faults[i].Text = text.Draw(t, "text")
+			s.Top.Faults[i].Pod = text.Draw(t, "pod")
+			s.Top.Faults[i].Part = text.Draw(t, "part")
 		}
 		for i := range s.Top.Progress {
 			s.Top.Progress[i].Network, s.Top.Progress[i].Interface = text.Draw(t, "network"), text.Draw(t, "interface")
@@ -121,7 +127,8 @@ func TestFrameFitsTerminal(t *testing.T) {
 		for range rapid.IntRange(0, 30).Draw(t, "resting") {
 			s.Top.CleanupRetries = append(s.Top.CleanupRetries, debug.CleanupRetry{Record: text.Draw(t, "record"), Why: text.Draw(t, "why")})
 		}
-		s.State.Name, s.Top.Slots.InUse = text.Draw(t, "node"), rapid.IntRange(-3, 3000).Draw(t, "lanes")
+		s.State.Name = text.Draw(t, "node")
+		s.Top.Slots.InUse = rapid.IntRange(-3, 3000).Draw(t, "lanes")
 		f := Frame{Now: s, Width: rapid.IntRange(1, 200).Draw(t, "width"), Height: rapid.IntRange(1, 60).Draw(t, "height")}
 		if rapid.Bool().Draw(t, "unreachable") {
 			f.Err = errors.New(text.Draw(t, "error"))

@@ -31,7 +31,8 @@ type node struct {
 
 func newNode(t *testing.T) *node {
 	t.Helper()
-	weft, dir := binaries.Weft(t, "weft-cni", "weft-planner"), t.TempDir()
+	weft := binaries.Weft(t, "weft-cni", "weft-planner")
+	dir := t.TempDir()
 	n := &node{t: t, dir: dir, path: weft + ":" + binaries.Delegate(t, "pa", "pb", "netf")}
 	n.conf = map[string]any{
 		"cniVersion": "1.0.0", "name": "m", "type": "weft-cni", "manifests": n.file("manifests"), "stateDir": n.file("state"),

@@ -163,7 +163,8 @@ func (r *reader) chain(clusterFile, name string) {
 		r.file.Chained = append(r.file.Chained, c.data)
 	}
 	if len(r.file.Chained) > 0 {
-		r.file.Path, r.file.Found = filepath.Join(dir, name), true
+		r.file.Path = filepath.Join(dir, name)
+		r.file.Found = true
 	}
 }
 

@@ -51,7 +51,9 @@ func TestDocumentedDefaults(t *testing.T) {
 		if err != nil || len(warnings) > 0 {
 			t.Fatalf("%s: %v, warnings %v", member, err, warnings)
 		}
-		conf.Raw, conf.AgentSocketSet, conf.KubeletDirSet = nil, false, false
+		conf.Raw = nil
+		conf.AgentSocketSet = false
+		conf.KubeletDirSet = false
 		return conf
 	}
 	for _, k := range netconf.Keys() {

@@ -157,10 +157,12 @@ func (p *planner) requestAddresses() {
 		request.Claim = p.claim(i)
 		request.VM = p.forVM(d)
 		if request.VM && p.repeatsClaim(request.Claim) {
-			request.Claim, request.Sticky = "", true
+			request.Claim = ""
+			request.Sticky = true
 		}
 
-		d.IPAM, d.IPAMPlugin = &request, d.addressing.plugin
+		d.IPAM = &request
+		d.IPAMPlugin = d.addressing.plugin
 		p.clearIPAM(d)
 		p.explainAddresses(d, conf)
 
@@ -277,7 +279,8 @@ func (p *planner) clearIPAM(d *draft) {
 		return
 	}
 	setKey(conf, "ipam", json.RawMessage(`{"type":"`+ipam.Type+`"}`))
-	plugin.Conf, plugin.IPAM = conf.Bytes(), ipam.Type
+	plugin.Conf = conf.Bytes()
+	plugin.IPAM = ipam.Type
 }
 
 func (p *planner) explainAddresses(d *draft, conf *ipam.Config) {

@@ -79,7 +79,8 @@ func FuzzPlan(f *testing.F) {
 			return
 		}
 		in := (&fixture{networks: networks, def: def}).input(t)
-		in.Conf, in.Sandbox.Args = c, args
+		in.Conf = c
+		in.Sandbox.Args = args
 		in.Devices = map[string][]string{"ex.com/vf": {"b", "a", "b"}}
 		for range 6 {
 			out, err := plan.Make(in)

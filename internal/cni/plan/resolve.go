@@ -48,7 +48,8 @@ func (p *planner) resolve() {
 		from := elementField(NetworksAnnotation, e.Index)
 		p.add(from, p.element(from, e), e)
 		d := &p.drafts[len(p.drafts)-1]
-		d.Selected, d.Asked = true, e.Interface
+		d.Selected = true
+		d.Asked = e.Interface
 	}
 	p.resolveAuxiliary(cluster)
 	if more := len(p.drafts) - 1; more > MaxNetworks {

@@ -47,7 +47,8 @@ func (s shared) NAD(ctx context.Context, ref plan.NADRef) (plan.NAD, error) {
 
 func sharing(known bool, asked string) shared {
 	s := shared{budget: semaphore.NewWeighted(plan.MaxConfs), known: known, asked: new(int)}
-	s.pods, s.nads = networks("u1", asked), map[plan.NADRef]plan.NAD{}
+	s.pods = networks("u1", asked)
+	s.nads = map[plan.NADRef]plan.NAD{}
 	pad := func(name string, size int) {
 		s.nads[plan.NADRef{Namespace: "default", Name: name}] = plan.NAD{
 			Found: true, Config: `{"cniVersion":"1.0.0","type":"pb","pad":"` + strings.Repeat("x", size) + `"}`,

@@ -16,7 +16,8 @@ import (
 // Pod; file reads host files. It emits no events. The Output's warnings are the validator's.
 func Explain(ctx context.Context, in plan.Input, src Source, file func(plan.Need) plan.File) (plan.Output, error) {
 	in.Explain = true
-	in.NADs, in.Files = map[plan.NADRef]plan.NAD{}, maps.Clone(in.Files)
+	in.NADs = map[plan.NADRef]plan.NAD{}
+	in.Files = maps.Clone(in.Files)
 	if in.Files == nil {
 		in.Files = map[plan.Need]plan.File{}
 	}

@@ -96,7 +96,8 @@ func TestAgentDown(t *testing.T) {
 	given(map[string]string{"v1.multus-cni.io/default-network": "neta"})
 	f.wantError("ADD", cnierr.TryLater, "agent")
 	given(map[string]string{})
-	f.conf["defaultNetworks"], f.conf["clusterNetwork"] = []string{"cn"}, "cn"
+	f.conf["defaultNetworks"] = []string{"cn"}
+	f.conf["clusterNetwork"] = "cn"
 	f.wantError("ADD", cnierr.TryLater, "agent")
 	delete(f.conf, "clusterNetwork")
 	delete(f.conf, "defaultNetworks")

@@ -34,7 +34,8 @@ func batches(all []plan.Attachment, types []string) [][]int {
 			routed = nil
 			continue
 		}
-		own, last := destinations(a), out[len(out)-1]
+		own := destinations(a)
+		last := out[len(out)-1]
 		closed := routed == nil || len(last) == maxBatch
 		sharesRoute := slices.ContainsFunc(own, func(dst netip.Prefix) bool { return routed[dst] })
 		sharesName := slices.ContainsFunc(last, func(j int) bool { return all[j].Conf.Name == a.Conf.Name })

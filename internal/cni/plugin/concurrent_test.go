@@ -33,7 +33,8 @@ func (f *fixture) concurrently(pb, pc []any) {
 func (f *fixture) runBlocked(verb, what string, ready func() bool) answer {
 	f.t.Helper()
 	f.block(verb)
-	cmd, env := f.command(verb), map[string]string{}
+	cmd := f.command(verb)
+	env := map[string]string{}
 	for _, pair := range cmd.Env {
 		name, value, _ := strings.Cut(pair, "=")
 		env[name] = value

@@ -22,7 +22,8 @@ func linksAtDelete(t *testing.T, script string, chains ...string) []string {
 	f := &trafficFixture{realFixture: newReal(t)}
 	f.sh(f.host, "ip link add lan0 up type bridge")
 	t.Cleanup(func() { f.sh(f.host, "ip link del lan0") })
-	dir, plugins := t.TempDir(), binaries.Plugins(t)
+	dir := t.TempDir()
+	plugins := binaries.Plugins(t)
 	log := filepath.Join(dir, "log")
 	for name, body := range map[string]string{
 		"macvlan": fmt.Sprintf(`[ $CNI_COMMAND = ADD ] || echo $CNI_IFNAME: $(nsenter --net=$CNI_NETNS ip -br link | grep -oE '^(net|own)[0-9]' | sort) >>%s

@@ -61,7 +61,8 @@ func TestOnlyAnExplicitLimitIsHard(t *testing.T) {
 	f.ok("DEL")
 	f.wantCalls("pa ADD eth0", "pa DEL eth0")
 
-	f.conf["delegateLimit"], f.conf["timeout"] = usage.Limit, "2s"
+	f.conf["delegateLimit"] = usage.Limit
+	f.conf["timeout"] = "2s"
 	f.wantError("ADD", cnierr.TryLater, "timed out waiting for other CNI plugin calls")
 	f.wantCalls()
 	f.wantClean()

@@ -67,7 +67,8 @@ func TestTargetIsSilentAlthoughItsPluginAnnounces(t *testing.T) {
 		target bool
 	}{"leased": {leasedIPAM, true}, "static": {staticIPAM, true}, "no target": {staticIPAM, false}} {
 		t.Run(name, func(t *testing.T) {
-			s, dir := newSegment(t), t.TempDir()
+			s := newSegment(t)
+			dir := t.TempDir()
 			if err := os.Symlink(self, filepath.Join(dir, announcer)); err != nil {
 				t.Fatal(err)
 			}

@@ -41,7 +41,8 @@ func podWithReusedInode(t *testing.T, path string) *fixture {
 			return f
 		}
 		f := newFixture(t)
-		f.netns, pods[inode] = path, f
+		f.netns = path
+		pods[inode] = f
 		f.pod(networks, "neta")
 		f.ok("ADD")
 		f.calls()

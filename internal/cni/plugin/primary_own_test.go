@@ -148,7 +148,8 @@ func TestPodRoutesThroughGatewayPod(t *testing.T) {
 
 func TestPodRoutesIntoTunnel(t *testing.T) {
 	protectedPods(t, func(_ *testing.T, f *trafficFixture) {
-		open, end := f.connect(f.inboundFlows()), f.tunnel()
+		open := f.connect(f.inboundFlows())
+		end := f.tunnel()
 		f.sh(f.ns, `for to in 0.0.0.0/1 128.0.0.0/1; do ip route add $to dev far src 10.1.0.2; done
 			for to in ::/1 8000::/1; do ip route add $to via fe80::9 dev far src fd01::2; done`)
 		f.wantReceiver(end, f.outboundFlows())

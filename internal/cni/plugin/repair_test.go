@@ -70,7 +70,8 @@ func TestRepairRestoresAddressesAndRoutesAndKeepsThePrimaryNetwork(t *testing.T)
 			f.ok("ADD")
 			f.connect(f.primaryFlows())
 			// A probe's source address is on the link that is recreated.
-			open, before := f.connect(f.primaryFlows()[2:]), f.interfaces()+f.routing()
+			open := f.connect(f.primaryFlows()[2:])
+			before := f.interfaces() + f.routing()
 			f.sh(f.host, "ip link del lan0")
 			if tt.asked == asksDefault {
 				f.wantAlive(withinCluster(open))
@@ -134,7 +135,8 @@ func TestFailedRepairKeepsTheAddressAndCanBeRepeated(t *testing.T) {
 		"ipam":{"type":"host-local","subnet":"198.51.100.0/24","dataDir":%q}},{"type":"tuning","mtu":1400,"dataDir":%q}]}`, f.leases(), t.TempDir()))
 	f.agent.Ask("chain")
 	f.ok("ADD")
-	before, lost := f.interfaces(), f.lost("net1")
+	before := f.interfaces()
+	lost := f.lost("net1")
 	f.sh(f.host, "ip link del lan0")
 	f.repair(lost, apply.Done, "Link not found")
 	f.createLAN()
@@ -174,7 +176,8 @@ func TestRepairChangesNothingThatThePodArranged(t *testing.T) {
 			f.agent.Ask("neta")
 			f.ok("ADD")
 			f.sh(f.ns, strings.Replace(tt.script, "OTHER", kerneltest.Netns(t).Path(), 1))
-			before, lost := f.interfaces(), f.lost("net1")
+			before := f.interfaces()
+			lost := f.lost("net1")
 			lost.Unbridged = tt.unbridged
 			f.repair(lost, apply.Done, tt.want)
 			if diff := cmp.Diff(before, f.interfaces()); diff != "" {

@@ -329,6 +329,7 @@ func (c *change) updateResult(j int, r *results.Result) error {
 	if err := c.recordResult(j, b.Attachment, r, link); err != nil {
 		return err
 	}
-	b.Result, b.Done = raw, true
+	b.Result = raw
+	b.Done = true
 	return nil
 }

@@ -69,7 +69,8 @@ func TestStatusIgnoresSecondaryNetworks(t *testing.T) {
 	f.write(file, f.json(primary))
 	f.write(filepath.Join(f.dir, "net.d", "chain", "10.conf"), "{")
 	f.nad("kube-system", "defnet", primary)
-	f.conf["defaultNetworks"], f.conf["auxiliaryCNIChainName"] = []string{"missing"}, "chain"
+	f.conf["defaultNetworks"] = []string{"missing"}
+	f.conf["auxiliaryCNIChainName"] = "chain"
 	for _, name := range []string{file, "defnet"} {
 		f.conf["clusterNetwork"] = name
 		f.ok("STATUS")

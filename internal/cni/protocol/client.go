@@ -73,7 +73,8 @@ func (c *Client) plan(ctx context.Context, verb string, req PlanRequest, read fu
 	for round := range maxRounds {
 		ask := Request{RequestID: requestID(req.Sandbox, strconv.Itoa(round)), Verb: verb, Plan: &req}
 		if verb == VerbApply {
-			ask.Plan, ask.Apply = nil, &req
+			ask.Plan = nil
+			ask.Apply = &req
 		}
 		res, err := c.exchange(ctx, ask)
 		if err != nil {

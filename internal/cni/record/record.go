@@ -252,7 +252,8 @@ func (a *Attachment) apply(p journal.Phase) {
 		if json.Unmarshal(p.Result, &d) != nil {
 			return
 		}
-		a.Attempted, a.Displaced = true, &d
+		a.Attempted = true
+		a.Displaced = &d
 		if len(d.Result) > 0 {
 			a.Result = d.Result
 		}
@@ -262,7 +263,8 @@ func (a *Attachment) apply(p journal.Phase) {
 		}
 	case journal.Started:
 		if p.Error != "" {
-			a.Rejected, a.RejectedBy = true, p.Plugin
+			a.Rejected = true
+			a.RejectedBy = p.Plugin
 		}
 	}
 }

@@ -153,7 +153,8 @@ func TestOnlyADetachedNetworkCountsAsProgress(t *testing.T) {
 		p.Time = time.Unix(seconds, 0)
 		return p
 	}
-	del, undone := record.UndoPhase(true), journal.Phase{Phase: journal.Undone, Item: 1}
+	del := record.UndoPhase(true)
+	undone := journal.Phase{Phase: journal.Undone, Item: 1}
 
 	s, err := record.Decode(state(t, journal.Intent{Boot: boot}, at(10, del), at(20, undone), at(30, del)), boot)
 	if err != nil {

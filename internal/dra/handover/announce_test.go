@@ -37,7 +37,8 @@ func (r *real) onPeer(t *testing.T, commands ...string) string {
 func TestReusedAddressesAreAnnouncedOnceTheLinkHasCarrier(t *testing.T) {
 	r := newReal(t, 1)
 	row := r.rows[0]
-	row.Config.IPv4Addr, row.Addrs = "192.0.2.10/24", []netip.Prefix{netip.MustParsePrefix("2001:db8::10/64")}
+	row.Config.IPv4Addr = "192.0.2.10/24"
+	row.Addrs = []netip.Prefix{netip.MustParsePrefix("2001:db8::10/64")}
 	r.store.Put(row)
 	r.onPeer(t, "link add lan type bridge", "link add keep type veth peer keep2", "link set keep master lan up", "link set keep2 up",
 		"link set lan address 02:00:00:00:00:02 up", "link set peer1 master lan", "address add 192.0.2.1/24 dev lan", "address add 2001:db8::1/64 dev lan nodad",
@@ -76,7 +77,8 @@ func TestProbeRefusesAnotherHostsAddress(t *testing.T) {
 		{"192.0.2.1/24", "address 192.0.2.1 is already used by the host with MAC 02:00:00:00:00:02"}, {"192.0.2.2/24", "<nil>"},
 	} {
 		row := r.rows[0]
-		row.Probe, row.Addrs = true, []netip.Prefix{netip.MustParsePrefix(c.address)}
+		row.Probe = true
+		row.Addrs = []netip.Prefix{netip.MustParsePrefix(c.address)}
 		r.store.Put(row)
 		if _, err := r.h.Attach(t.Context(), sandboxAt("s1", path)); !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%s: got %v, want %q", c.address, err, c.want)
@@ -88,7 +90,8 @@ func TestMigrationTargetIsSilentUntilTheVMArrives(t *testing.T) {
 	r := newReal(t, 1)
 	r.migrating.Store(true)
 	row := r.rows[0]
-	row.Probe, row.Addrs = true, []netip.Prefix{netip.MustParsePrefix("192.0.2.10/24")}
+	row.Probe = true
+	row.Addrs = []netip.Prefix{netip.MustParsePrefix("192.0.2.10/24")}
 	r.store.Put(row)
 	r.onPeer(t, "link set peer1 up", "address add 192.0.2.1/24 dev peer1", "address add 192.0.2.10/32 dev peer1") // the VM would answer a probe
 	given, err := r.h.Attach(t.Context(), sandboxAt("s1", kerneltest.RemovableNetns(t)))

@@ -48,7 +48,8 @@ func (w *wires) Nodes(device.Device) []string { return nil }
 func (w *wires) RestoreDevice(data json.RawMessage) (device.Device, error) {
 	var d devicetest.Device
 	err := json.Unmarshal(data, &d)
-	d.ID, d.Kind = d.KernelIfaceName, "wire"
+	d.ID = d.KernelIfaceName
+	d.Kind = "wire"
 	return d, err
 }
 

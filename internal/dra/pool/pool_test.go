@@ -52,7 +52,8 @@ func names(a pool.Assignment) map[string][]string {
 }
 
 func TestAssign(t *testing.T) {
-	mlx, ens := v2alpha1.DeviceFilter{Drivers: []string{"mlx5_core"}}, v2alpha1.DeviceFilter{PFNames: []string{"ens1f0"}}
+	mlx := v2alpha1.DeviceFilter{Drivers: []string{"mlx5_core"}}
+	ens := v2alpha1.DeviceFilter{PFNames: []string{"ens1f0"}}
 	every, none := v2alpha1.DeviceFilter{}, v2alpha1.DeviceFilter{Drivers: []string{"other"}}
 	for _, c := range []struct {
 		name        string
@@ -199,7 +200,8 @@ func TestSeveralFields(t *testing.T) {
 // A device is in at most one pool, a prepared one only in its allocation's pool, and input order does
 // not matter.
 func TestAssignProperties(t *testing.T) {
-	name, poolName := rapid.SampledFrom([]string{"d0", "d1", "d2", "d3"}), rapid.SampledFrom([]string{"a", "b", "c"})
+	name := rapid.SampledFrom([]string{"d0", "d1", "d2", "d3"})
+	poolName := rapid.SampledFrom([]string{"a", "b", "c"})
 	dev := rapid.Custom(func(t *rapid.T) devicetest.Device {
 		return devicetest.Device{
 			ID: name.Draw(t, "name"), Kind: rapid.SampledFrom([]device.ManagerType{device.SRIOV, device.Dummy}).Draw(t, "kind"),

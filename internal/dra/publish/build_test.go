@@ -372,7 +372,8 @@ func TestBuildFromBefore(t *testing.T) {
 		"the name":           func(_ *Config, d *devicetest.Device) { d.ID = "w" },
 	} {
 		before, _ := Build(config, []device.Device{vf("u", base()), vf("v", base())}, nil, resourceslice.DriverResources{})
-		c, d := config, vf("v", base())
+		c := config
+		d := vf("v", base())
 		change(&c, &d)
 		devices := []device.Device{vf("u", base()), d}
 		got, gotProblems := Build(c, devices, nil, before)

@@ -57,7 +57,8 @@ func start(t *testing.T, store *state.Store) *rig {
 		Publish: func(_ context.Context, res resourceslice.DriverResources) error {
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			r.calls, r.times = append(r.calls, sizes(res)), append(r.times, time.Now())
+			r.calls = append(r.calls, sizes(res))
+			r.times = append(r.times, time.Now())
 			return r.fail
 		},
 		Observe: func(o Outcome) {
@@ -198,7 +199,9 @@ func TestPauses(t *testing.T) {
 		refuse := func(err error) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			r.fail, r.calls, r.times = err, nil, nil
+			r.fail = err
+			r.calls = nil
+			r.times = nil
 		}
 		pauses := func() (all []time.Duration) {
 			r.mu.Lock()

@@ -92,10 +92,12 @@ func validateAttributes(t interface {
 		kinds := 0
 		texts, versions := a.StringValues, a.VersionValues
 		if a.StringValue != nil {
-			kinds, texts = kinds+1, []string{*a.StringValue}
+			kinds = kinds + 1
+			texts = []string{*a.StringValue}
 		}
 		if a.VersionValue != nil {
-			kinds, versions = kinds+1, []string{*a.VersionValue}
+			kinds = kinds + 1
+			versions = []string{*a.VersionValue}
 		}
 		if a.IntValue != nil {
 			kinds++

@@ -439,7 +439,8 @@ func BenchmarkSameReport(b *testing.B) {
 	}
 	report := s.OnDevices(device.SRIOV)
 	report(scan())
-	again, changed := scan(), s.Changed()
+	again := scan()
+	changed := s.Changed()
 	for b.Loop() {
 		report(again)
 	}

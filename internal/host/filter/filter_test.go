@@ -30,7 +30,8 @@ func TestRangesAgreeWithPrefixes(t *testing.T) {
 		return netip.PrefixFrom(a, a.BitLen()-rapid.SampledFrom([]int{0, 1, 2, 3, a.BitLen()}).Draw(t, "host bits"))
 	})
 	rapid.Check(t, func(t *rapid.T) {
-		block, except := prefix.Draw(t, "block"), rapid.SliceOfN(prefix, 0, 5).Draw(t, "except")
+		block := prefix.Draw(t, "block")
+		except := rapid.SliceOfN(prefix, 0, 5).Draw(t, "except")
 		var ranges []filter.Range
 		for _, p := range except {
 			ranges = append(ranges, filter.RangeOf(p))

@@ -253,7 +253,8 @@ func drawRecord(t *rapid.T) ([]byte, State) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		data, st.Phases = append(data, line...), append(st.Phases, p)
+		data = append(data, line...)
+		st.Phases = append(st.Phases, p)
 	}
 	return data, st
 }

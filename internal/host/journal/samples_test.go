@@ -36,7 +36,8 @@ func TestRecordsOfVersion1(t *testing.T) {
 		}
 	}
 	later := intent("extended-eth0")
-	later.Owner, later.Time = Process{PID: 5000, Start: 200000}, began.Add(time.Hour)
+	later.Owner = Process{PID: 5000, Start: 200000}
+	later.Time = began.Add(time.Hour)
 
 	for key, sample := range map[Key]struct {
 		sum  string

@@ -164,7 +164,8 @@ func (s *Store) try(key Key, create int) (*Record, error) {
 			if bad, err = s.displace(key, bad.Path); err != nil {
 				return nil, err
 			}
-			displaced, create = cmp.Or(bad, displaced), os.O_CREATE
+			displaced = cmp.Or(bad, displaced)
+			create = os.O_CREATE
 			continue
 		}
 		if errors.Is(err, syscall.EISDIR) || errors.Is(err, syscall.ELOOP) || errors.Is(err, syscall.ENXIO) {

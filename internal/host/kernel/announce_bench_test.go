@@ -17,7 +17,8 @@ import (
 
 // BenchmarkAnnounce compares what weft-cni adds for a dual-stack interface with the plugin's own ADD.
 func BenchmarkAnnounce(b *testing.B) {
-	s, plugins := newSegment(b), binaries.Plugins(b)
+	s := newSegment(b)
+	plugins := binaries.Plugins(b)
 	bridge := func(command string) {
 		cmd := exec.Command(filepath.Join(plugins, "bridge"))
 		cmd.Env = []string{"CNI_COMMAND=" + command, "CNI_CONTAINERID=c", "CNI_IFNAME=net2", "CNI_NETNS=" + s.pod.Path(), "CNI_PATH=" + plugins}
@@ -43,7 +44,8 @@ func BenchmarkAnnounce(b *testing.B) {
 		} else if err != nil {
 			b.Fatal(err)
 		}
-		adding, announcing = adding+added.Sub(start), announcing+time.Since(added)
+		adding = adding + added.Sub(start)
+		announcing = announcing + time.Since(added)
 		bridge("DEL")
 	}
 

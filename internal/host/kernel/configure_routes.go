@@ -62,7 +62,8 @@ func (r StaticRoute) through(index int, subnets []netip.Prefix) *netlink.Route {
 		Dst: &net.IPNet{IP: to.AsSlice(), Mask: net.CIDRMask(r.Destination.Bits(), to.BitLen())},
 	}
 	if !r.Gateway.IsValid() || r.Gateway.IsUnspecified() {
-		route.Gw, route.Scope = nil, netlink.SCOPE_LINK
+		route.Gw = nil
+		route.Scope = netlink.SCOPE_LINK
 	} else if !slices.ContainsFunc(subnets, func(p netip.Prefix) bool { return p.Contains(r.Gateway) }) {
 		route.Flags = unix.RTNH_F_ONLINK
 	}

@@ -20,7 +20,8 @@ import (
 )
 
 func TestConfigure(t *testing.T) {
-	n, m := pod(t), hostWithSysfs(t, t.TempDir())
+	n := pod(t)
+	m := hostWithSysfs(t, t.TempDir())
 	ns := kernel.Namespace{Path: n.Path()}
 	before, err := m.Link(ns, "net1")
 	must(t, err)
@@ -66,7 +67,8 @@ func TestConfigure(t *testing.T) {
 
 // The kernel's own error, "permission denied", suggests missing privileges.
 func TestConfigureNamesDisabledIPv6(t *testing.T) {
-	n, m := pod(t), hostWithSysfs(t, t.TempDir())
+	n := pod(t)
+	m := hostWithSysfs(t, t.TempDir())
 	ns := kernel.Namespace{Path: n.Path()}
 	link, err := m.Link(ns, "net1")
 	must(t, err)
@@ -80,7 +82,8 @@ func TestConfigureNamesDisabledIPv6(t *testing.T) {
 }
 
 func TestConfigureEnablesIPv6ForAnAddress(t *testing.T) {
-	n, m := pod(t), hostWithSysfs(t, t.TempDir())
+	n := pod(t)
+	m := hostWithSysfs(t, t.TempDir())
 	ns := kernel.Namespace{Path: n.Path()}
 	link, err := m.Link(ns, "net1")
 	must(t, err)
@@ -92,7 +95,8 @@ func TestConfigureEnablesIPv6ForAnAddress(t *testing.T) {
 }
 
 func TestRestoreFlags(t *testing.T) {
-	n, m := pod(t), hostWithSysfs(t, t.TempDir())
+	n := pod(t)
+	m := hostWithSysfs(t, t.TempDir())
 	ns := kernel.Namespace{Path: n.Path()}
 	before, err := m.Link(ns, "net1")
 	must(t, err)
@@ -116,7 +120,8 @@ func TestParseVLANProtocol(t *testing.T) {
 }
 
 func TestLastRouteOfALinkToADestinationWins(t *testing.T) {
-	n, m := pod(t), hostWithSysfs(t, t.TempDir())
+	n := pod(t)
+	m := hostWithSysfs(t, t.TempDir())
 	ns := kernel.Namespace{Path: n.Path()}
 	link, err := m.Link(ns, "net1")
 	must(t, err)
@@ -140,7 +145,8 @@ func TestLastRouteOfALinkToADestinationWins(t *testing.T) {
 
 // A VF that returns to its pod after a reset has another index.
 func TestOwnTableFollowsARecreatedLink(t *testing.T) {
-	n, m := pod(t), hostWithSysfs(t, t.TempDir())
+	n := pod(t)
+	m := hostWithSysfs(t, t.TempDir())
 	ns := kernel.Namespace{Path: n.Path()}
 	for _, index := range []int{70, 71} {
 		ip(t, n, fmt.Sprintf("link add rail index %d type bridge", index))

@@ -90,7 +90,8 @@ func (c VFChange) Apply(vf VF) VF {
 		vf.VLAN = *c.VLAN
 		vf.QinQ = c.QinQ
 		if vf.VLAN == 0 {
-			vf.QoS, vf.QinQ = 0, false
+			vf.QoS = 0
+			vf.QinQ = false
 		}
 	}
 	vf.QoS = *cmp.Or(c.QoS, &vf.QoS)

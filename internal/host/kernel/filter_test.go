@@ -269,7 +269,8 @@ func TestNoPacketSlipsThroughUpdates(t *testing.T) {
 	version(0)
 	good, bad := f.udp("10.0.0.1:1000", "10.0.0.2:80"), f.udp("10.0.0.3:1000", "10.0.0.2:81")
 	var updates sync.WaitGroup
-	done, sent := make(chan struct{}), uint64(0)
+	done := make(chan struct{})
+	sent := uint64(0)
 	defer updates.Wait()
 	updates.Go(func() {
 		defer close(done)
@@ -352,7 +353,8 @@ func BenchmarkFilteredPacket(b *testing.B) {
 			if c.rules > 0 {
 				f.set(ingress, nil)
 			}
-			ends, packet := f.udp("10.0.0.1:1000", "10.0.0.2:80"), make([]byte, 64)
+			ends := f.udp("10.0.0.1:1000", "10.0.0.2:80")
+			packet := make([]byte, 64)
 			f.passes("the first packet", ends[0], ends[1])
 			ends[1].SetReadDeadline(time.Now().Add(time.Minute))
 			for b.Loop() {

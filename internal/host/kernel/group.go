@@ -30,7 +30,8 @@ func (n *Netns) RemoveTogether(ids []LinkID) error {
 		group++
 	}
 
-	stack, members := make([]Link, len(links)), 0
+	stack := make([]Link, len(links))
+	members := 0
 	fillStacking(stack, links)
 	for i, l := range links {
 		if !slices.Contains(ids, idOf(l)) || l.Attrs().MasterIndex != 0 || len(stack[i].Uppers) > 0 {

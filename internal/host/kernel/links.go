@@ -111,7 +111,8 @@ func basicLink(l netlink.Link) Link {
 
 // toLink converts a link and its own addresses.
 func (n *Netns) toLink(l netlink.Link, addrs []netlink.Addr) Link {
-	attrs, link := l.Attrs(), basicLink(l)
+	attrs := l.Attrs()
+	link := basicLink(l)
 	link.PCI = n.pciOf(l)
 	link.PermMAC = attrs.PermHWAddr
 	link.Flags = decodeFlags(attrs.RawFlags)

@@ -135,7 +135,9 @@ func (p *port) receive() (f frame, ok bool, err error) {
 		}
 		if binary.NativeEndian.Uint32(m.Data)&statusValid != 0 {
 			tci := binary.NativeEndian.Uint16(m.Data[tciAt:])
-			f.tagged, f.vlan, f.qos = true, int(tci&0xfff), int(tci>>13)
+			f.tagged = true
+			f.vlan = int(tci & 0xfff)
+			f.qos = int(tci >> 13)
 		}
 	}
 	return f, true, nil

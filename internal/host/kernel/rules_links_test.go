@@ -46,10 +46,13 @@ func moveRules() []rule {
 	return []rule{
 		{name: "a moved link is down and has no IP addresses, but keeps its MTU, MAC, alternative names and index", on: links, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
-			l, pod := b.subject(t), b.namespace(t)
+			l := b.subject(t)
+			pod := b.namespace(t)
 			b.addAltName(t, host, l.Name, "an-alternative-name")
 			want := kernel.StateOf(l)
-			want.MTU, want.Up, want.AltNames = 1400, true, []string{"an-alternative-name"}
+			want.MTU = 1400
+			want.Up = true
+			want.AltNames = []string{"an-alternative-name"}
 			before, err := b.Restore(host, l.Index, want)
 			must(t, err)
 			b.addAddr(t, host, l.Name, "10.9.0.1/24")
@@ -57,7 +60,9 @@ func moveRules() []rule {
 
 			moved, err := b.Move(host, l.Index, pod, fakePod)
 			must(t, err)
-			before.Name, before.Up, before.Addrs = fakePod, false, nil
+			before.Name = fakePod
+			before.Up = false
+			before.Addrs = nil
 			alike(t, "moved", moved, before)
 			alike(t, "found", find(t, b, pod, l.Index), before)
 			if _, err := b.LinkByIndex(host, l.Index); !errors.Is(err, kernel.ErrNoLink) {
@@ -66,7 +71,8 @@ func moveRules() []rule {
 		}},
 		{name: "the index changes when it is taken", on: links, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
-			l, pod := b.subject(t), b.namespace(t)
+			l := b.subject(t)
+			pod := b.namespace(t)
 			b.other(t, pod, "other", l.Index)
 			moved, err := b.Move(host, l.Index, pod, fakePod)
 			must(t, err)
@@ -76,7 +82,8 @@ func moveRules() []rule {
 		}},
 		{name: "move: the old name may be taken in the target namespace", on: links, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
-			l, pod := b.subject(t), b.namespace(t)
+			l := b.subject(t)
+			pod := b.namespace(t)
 			b.other(t, pod, l.Name, 0)
 			moved, err := b.Move(host, l.Index, pod, fakePod)
 			must(t, err)
@@ -121,7 +128,8 @@ func moveRules() []rule {
 		}},
 		{name: "move to a pod and back", on: links, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
-			l, pod := b.subject(t), b.namespace(t)
+			l := b.subject(t)
+			pod := b.namespace(t)
 			moved, err := b.Move(host, l.Index, pod, fakePod)
 			must(t, err)
 			must(t, b.SetUp(pod, moved.Index, true))
@@ -163,7 +171,8 @@ func moveRules() []rule {
 			must(t, b.SetUp(host, l.Index, true))
 			must(t, b.Rename(host, l.Index, "renamed"))
 			want := l
-			want.Name, want.Up = "renamed", true
+			want.Name = "renamed"
+			want.Up = true
 			alike(t, "renamed", find(t, b, host, l.Index), want)
 			must(t, b.Rename(host, l.Index, l.Name))
 		}},
@@ -178,7 +187,8 @@ func moveRules() []rule {
 		}},
 		{name: "invalid link names", on: links, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
-			l, pod := b.subject(t), b.namespace(t)
+			l := b.subject(t)
+			pod := b.namespace(t)
 			for _, name := range []string{"..", "a/b", "a b", "a:b"} {
 				if err := b.Rename(host, l.Index, name); !errors.Is(err, syscall.EINVAL) {
 					t.Errorf("rename to %q: %v", name, err)
@@ -226,7 +236,11 @@ func restoreRules() []rule {
 				want.Up = up
 				restored, err := b.Restore(host, l.Index, want)
 				must(t, err)
-				l.Name, l.AltNames, l.MAC, l.MTU, l.Up = want.Name, want.AltNames, want.MAC, want.MTU, up
+				l.Name = want.Name
+				l.AltNames = want.AltNames
+				l.MAC = want.MAC
+				l.MTU = want.MTU
+				l.Up = up
 				alike(t, "restored", restored, l)
 				alike(t, "found", find(t, b, host, l.Index), l)
 			}
@@ -244,7 +258,8 @@ func restoreRules() []rule {
 			b.other(t, host, "other", 0)
 			restored, err := b.Restore(host, l.Index, kernel.LinkState{Name: "other", MTU: 1400, Up: true})
 			wantClash(t, err, kernel.ClashError{Name: "other"})
-			l.MTU, l.Up = 1400, true
+			l.MTU = 1400
+			l.Up = true
 			alike(t, "restored", restored, l)
 		}},
 		{name: "restore: an alternative name is taken, other settings are still applied", on: links, vfs: 2, run: func(on trial) {
@@ -254,7 +269,8 @@ func restoreRules() []rule {
 			b.addAltName(t, host, "other", "an-alt")
 			restored, err := b.Restore(host, l.Index, kernel.LinkState{AltNames: []string{"an-alt", "free"}, MTU: 1400})
 			wantClash(t, err, kernel.ClashError{Name: "an-alt", AltName: true})
-			l.MTU, l.AltNames = 1400, []string{"free"}
+			l.MTU = 1400
+			l.AltNames = []string{"free"}
 			alike(t, "restored", restored, l)
 		}},
 	}
@@ -305,14 +321,16 @@ func namespaceRules() []rule {
 		}},
 		{name: "a VF returns to the host when its namespace is deleted: down, without addresses, under its pod name", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
-			l, pod := b.subject(t), b.namespace(t)
+			l := b.subject(t)
+			pod := b.namespace(t)
 			b.addAltName(t, host, l.Name, "an-alternative-name")
 			moved, err := b.Move(host, l.Index, pod, fakePod)
 			must(t, err)
 			must(t, b.SetUp(pod, moved.Index, true))
 			b.addAddr(t, pod, fakePod, "10.9.0.1/24")
 			b.destroy(t, pod)
-			l.Name, l.AltNames = fakePod, []string{"an-alternative-name"}
+			l.Name = fakePod
+			l.AltNames = []string{"an-alternative-name"}
 			alike(t, "returned link", linkOf(t, b, host, l.PCI), l)
 		}},
 		{name: "a second VF returns to the host as devN when its name is taken", on: vfs, vfs: 2, run: func(on trial) {
@@ -336,7 +354,8 @@ func namespaceRules() []rule {
 		}},
 		{name: "an alternative name that is taken on the host is dropped", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
-			l, pod := b.subject(t), b.namespace(t)
+			l := b.subject(t)
+			pod := b.namespace(t)
 			moved, err := b.Move(host, l.Index, pod, fakePod)
 			must(t, err)
 			b.addAltName(t, pod, fakePod, "other")

@@ -204,7 +204,8 @@ func vfRules() []rule {
 		}},
 		{name: "a MAC set through the PF while the VF is up applies when the VF next comes up", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
-			l, fixed := b.subject(t), mac("02:aa:00:00:00:01")
+			l := b.subject(t)
+			fixed := mac("02:aa:00:00:00:01")
 			must(t, b.SetUp(host, l.Index, true))
 			must(t, b.SetVF(b.pf(0), 0, kernel.VFChange{MAC: fixed}))
 			wantVF(t, b, b.pf(0), kernel.VF{ID: 0, MAC: fixed})
@@ -219,7 +220,8 @@ func vfRules() []rule {
 		}},
 		{name: "a MAC set through the PF applies after the VF is rebound and brought up", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
-			l, fixed := b.subject(t), mac("02:aa:00:00:00:02")
+			l := b.subject(t)
+			fixed := mac("02:aa:00:00:00:02")
 			must(t, b.SetVF(b.pf(0), 0, kernel.VFChange{MAC: fixed}))
 			b.unbind(t, l.PCI)
 			b.bind(t, l.PCI, "igbvf")
@@ -231,12 +233,15 @@ func vfRules() []rule {
 		}},
 		{name: "a VF cannot change a MAC set through the PF until the PF clears it", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
-			l, fixed, mine := b.subject(t), mac("02:aa:00:00:00:03"), mac("02:bb:00:00:00:03")
+			l := b.subject(t)
+			fixed := mac("02:aa:00:00:00:03")
+			mine := mac("02:bb:00:00:00:03")
 			must(t, b.SetVF(b.pf(0), 0, kernel.VFChange{MAC: fixed}))
 			must(t, b.SetUp(host, l.Index, true))
 
 			want := kernel.StateOf(find(t, b, host, l.Index))
-			want.MAC, want.MTU = mine, 1400
+			want.MAC = mine
+			want.MTU = 1400
 			got, err := b.Restore(host, l.Index, want)
 			if !errors.Is(err, syscall.EADDRNOTAVAIL) {
 				t.Errorf("error is %v", err)
@@ -254,10 +259,13 @@ func vfRules() []rule {
 		}},
 		{name: "a trusted VF can change a MAC set through the PF", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
-			l, fixed, mine := b.subject(t), mac("02:aa:00:00:00:05"), mac("02:bb:00:00:00:05")
+			l := b.subject(t)
+			fixed := mac("02:aa:00:00:00:05")
+			mine := mac("02:bb:00:00:00:05")
 			must(t, b.SetVF(b.pf(0), 0, kernel.VFChange{MAC: fixed, Trust: new(true)}))
 			want := kernel.StateOf(find(t, b, host, l.Index))
-			want.MAC, want.Up = mine, true
+			want.MAC = mine
+			want.Up = true
 			got, err := b.Restore(host, l.Index, want)
 			if err != nil || got.MAC.String() != mine.String() {
 				t.Errorf("link is %+v, %v", got, err)
@@ -266,7 +274,8 @@ func vfRules() []rule {
 		}},
 		{name: "VF settings on the PF survive deletion of the VF's namespace", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
-			l, pod := b.subject(t), b.namespace(t)
+			l := b.subject(t)
+			pod := b.namespace(t)
 			kept := kernel.VF{ID: 0, MAC: mac("02:aa:00:00:00:04"), VLAN: 100, QoS: 3, Trust: new(false), Spoof: new(false)}
 			must(t, b.SetVF(b.pf(0), 0, kernel.VFChange{MAC: kept.MAC, VLAN: &kept.VLAN, QoS: &kept.QoS, Trust: kept.Trust, Spoof: kept.Spoof}))
 			moved, err := b.Move(host, l.Index, pod, fakePod)
@@ -310,7 +319,8 @@ func driverRules() []rule {
 		}},
 		{name: "a PF in another namespace keeps its VFs, but their settings cannot be read", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
-			pf, pod := linkOf(t, b, host, b.pf(0)), b.namespace(t)
+			pf := linkOf(t, b, host, b.pf(0))
+			pod := b.namespace(t)
 			moved, err := b.Move(host, pf.Index, pod, "pf")
 			must(t, err)
 			wantNumVFs(t, b, b.pf(0), 2)
@@ -325,7 +335,9 @@ func driverRules() []rule {
 		}},
 		{name: "a PF is unbound, with a VF in a namespace, and bound again", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
-			pf, l, pod := b.pf(0), b.subject(t), b.namespace(t)
+			pf := b.pf(0)
+			l := b.subject(t)
+			pod := b.namespace(t)
 			_, err := b.Move(host, l.Index, pod, fakePod)
 			must(t, err)
 
@@ -351,7 +363,8 @@ func driverRules() []rule {
 		}},
 		{name: "a VF is unbound in a namespace, and bound again", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
-			l, pod := b.subject(t), b.namespace(t)
+			l := b.subject(t)
+			pod := b.namespace(t)
 			must(t, b.SetVF(b.pf(0), 0, kernel.VFChange{VLAN: new(100)}))
 			_, err := b.Move(host, l.Index, pod, fakePod)
 			must(t, err)

@@ -71,7 +71,8 @@ func (r Route) save() SavedRoute {
 	for i, h := range r.Hops {
 		hop := SavedHop{Link: h.Link, Gateway: h.Gateway, OnLink: k.Flags&unix.RTNH_F_ONLINK != 0}
 		if len(k.MultiPath) > 0 {
-			hop.Weight, hop.OnLink = k.MultiPath[i].Hops, k.MultiPath[i].Flags&unix.RTNH_F_ONLINK != 0
+			hop.Weight = k.MultiPath[i].Hops
+			hop.OnLink = k.MultiPath[i].Flags&unix.RTNH_F_ONLINK != 0
 		}
 		s.Hops = append(s.Hops, hop)
 	}

@@ -16,7 +16,8 @@ func StackOf(links []Link) facts.Stack {
 		l := &links[i]
 		wire := facts.Wire{Link: l.Name}
 		for upper := l; upper.Lower != 0 && byIndex[upper.Lower] != nil; upper = byIndex[upper.Lower] {
-			lower, tag := byIndex[upper.Lower], upper.VLAN
+			lower := byIndex[upper.Lower]
+			tag := upper.VLAN
 			if lower.Kind == "bridge" {
 				tag = facts.BridgeVLAN(tag)
 			}

@@ -23,7 +23,8 @@ import (
 )
 
 func TestSetTuningUndoesAPodsChanges(t *testing.T) {
-	n, m := pod(t), hostWithSysfs(t, t.TempDir())
+	n := pod(t)
+	m := hostWithSysfs(t, t.TempDir())
 	ns := kernel.Namespace{Path: n.Path()}
 	link, err := m.Link(ns, "net1")
 	must(t, err)
@@ -47,7 +48,8 @@ func TestSetTuningUndoesAPodsChanges(t *testing.T) {
 }
 
 func TestSetTuningRestoresChannels(t *testing.T) {
-	n, m := pod(t), hostWithSysfs(t, t.TempDir())
+	n := pod(t)
+	m := hostWithSysfs(t, t.TempDir())
 	ns := kernel.Namespace{Path: n.Path()}
 	ip(t, n, "link add queues numrxqueues 4 numtxqueues 4 type veth peer other numrxqueues 4 numtxqueues 4")
 	link, err := m.Link(ns, "queues")
@@ -70,7 +72,8 @@ func TestSetTuningRestoresChannels(t *testing.T) {
 func dropProgram(t *testing.T) int {
 	t.Helper()
 	const xdpDrop = 1
-	code, license := []uint64{xdpDrop<<32 | 0xb7, 0x95}, []byte("GPL\x00") // r0 = XDP_DROP; exit
+	code := []uint64{xdpDrop<<32 | 0xb7, 0x95} // r0 = XDP_DROP; exit
+	license := []byte("GPL\x00")
 	attr := struct {
 		kind, count   uint32
 		code, license unsafe.Pointer
@@ -96,7 +99,9 @@ func dropProgram(t *testing.T) int {
 func TestRestoreDetachesOnlyANewXDPProgram(t *testing.T) {
 	for name, mode := range map[string]int{"generic": unix.XDP_FLAGS_SKB_MODE, "native": unix.XDP_FLAGS_DRV_MODE} {
 		t.Run(name, func(t *testing.T) {
-			n, m, program := pod(t), hostWithSysfs(t, t.TempDir()), dropProgram(t)
+			n := pod(t)
+			m := hostWithSysfs(t, t.TempDir())
+			program := dropProgram(t)
 			ns := kernel.Namespace{Path: n.Path()}
 			without, err := m.Link(ns, "net1")
 			must(t, err)
@@ -123,7 +128,8 @@ func TestHostLinksShowTheMacvlansOfPods(t *testing.T) {
 
 func showsMacvlan(t *testing.T, veth bool) {
 	t.Helper()
-	m, p := hostWithSysfs(t, t.TempDir()), kerneltest.Netns(t)
+	m := hostWithSysfs(t, t.TempDir())
+	p := kerneltest.Netns(t)
 	own, err := kernel.OpenNetns("/proc/thread-self/ns/net")
 	must(t, err)
 	defer own.Close()

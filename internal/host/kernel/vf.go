@@ -184,7 +184,8 @@ func (v *VF) decode(kind uint16, data []byte) {
 	}
 	switch kind {
 	case nl.IFLA_VF_MAC:
-		v.ID, v.MAC = word(0), net.HardwareAddr(slices.Clone(data[4:10]))
+		v.ID = word(0)
+		v.MAC = net.HardwareAddr(slices.Clone(data[4:10]))
 	case nl.IFLA_VF_VLAN:
 		v.ID = word(0)
 		v.VLAN = word(1) % NoVLAN
@@ -222,7 +223,8 @@ type vfAttribute struct {
 }
 
 func (n *Netns) vfAttributes(pf netlink.Link, want VF) []vfAttribute {
-	h, id := n.handle, want.ID
+	h := n.handle
+	id := want.ID
 	flag := func(name string, on *bool) string {
 		if on == nil {
 			return ""

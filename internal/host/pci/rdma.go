@@ -56,7 +56,8 @@ func (b *Bus) RDMADevices() ([]RDMAInfo, error) {
 		for i, port := range ports {
 			_, state, _ := strings.Cut(b.text(dir, "ports", port, "state"), ": ") // "4: ACTIVE"
 			if i == 0 || (state == PortActive && d.PortState != PortActive) {
-				d.PortState, d.LinkLayer = state, b.text(dir, "ports", port, "link_layer")
+				d.PortState = state
+				d.LinkLayer = b.text(dir, "ports", port, "link_layer")
 				d.Netdev = cmp.Or(b.text(dir, "parent"), b.text(dir, "ports", port, "gid_attrs/ndevs/0"))
 			}
 		}

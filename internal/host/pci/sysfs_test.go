@@ -75,9 +75,19 @@ func nicFunctions() []pci.Function {
 		Class: 0x020000, Vendor: "0x15b3", Device: "0x101d", Driver: "mlx5_core", VFID: -1, NUMANode: 1, PCIeRoot: "pci0000:00",
 	}
 	pf, first, second := f, f, f
-	pf.Addr, pf.TotalVFs, pf.NumVFs, pf.Netdevs = "0000:03:00.0", 8, 2, []string{"ens1f0"}
-	first.Addr, first.PF, first.VFID, first.Netdevs, first.IOMMUGroup = "0000:03:00.2", pf.Addr, 0, []string{"ens1f0v0"}, "17"
-	second.Addr, second.PF, second.VFID, second.Driver = "0000:03:00.3", pf.Addr, 1, ""
+	pf.Addr = "0000:03:00.0"
+	pf.TotalVFs = 8
+	pf.NumVFs = 2
+	pf.Netdevs = []string{"ens1f0"}
+	first.Addr = "0000:03:00.2"
+	first.PF = pf.Addr
+	first.VFID = 0
+	first.Netdevs = []string{"ens1f0v0"}
+	first.IOMMUGroup = "17"
+	second.Addr = "0000:03:00.3"
+	second.PF = pf.Addr
+	second.VFID = 1
+	second.Driver = ""
 	return []pci.Function{pf, first, second}
 }
 
@@ -167,7 +177,8 @@ func TestFunctions(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			files, want := nicFiles(), nicFunctions()
+			files := nicFiles()
+			want := nicFunctions()
 			if test.change != nil {
 				test.change(files)
 			}

@@ -27,7 +27,8 @@ func shell(ctx context.Context, t *testing.T, script string) (*proc.Child, *os.F
 	defer w.Close()
 	t.Cleanup(func() { out.Close() })
 	cmd := exec.Command("/bin/sh", "-c", script)
-	cmd.Env, cmd.Stdout = []string{"PATH=" + os.Getenv("PATH"), "ONE=1"}, w
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "ONE=1"}
+	cmd.Stdout = w
 	c, err := proc.Start(ctx, cmd)
 	if err != nil {
 		t.Fatal(err)
@@ -86,7 +87,8 @@ func TestWaitWithOpenPipe(t *testing.T) {
 	defer w.Close() // ends cat
 	log := proc.NewLog(nil, 0, 10)
 	cmd := exec.Command("/bin/sh", "-c", "cat <&3 & echo why; kill -9 $$")
-	cmd.Stdout, cmd.ExtraFiles = log, []*os.File{stdin}
+	cmd.Stdout = log
+	cmd.ExtraFiles = []*os.File{stdin}
 	c, err := proc.Start(t.Context(), cmd)
 	if err != nil {
 		t.Fatal(err)

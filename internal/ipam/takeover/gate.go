@@ -103,7 +103,8 @@ func (g *Gate) Open(ctx context.Context) (bool, error) {
 	case !open && (g.open || g.read.IsZero()):
 		g.log.Info("leaving whereabouts networks to whereabouts until weft ipam import completes")
 	}
-	g.open, g.read = open, time.Now()
+	g.open = open
+	g.read = time.Now()
 	return open, nil
 }
 

@@ -62,7 +62,8 @@ func TestAnnotate(t *testing.T) {
 
 			c.fault.Verb = "patch"
 			if c.change != nil {
-				c.fault.Before, c.fault.Times = func() { c.change(s) }, 1
+				c.fault.Before = func() { c.change(s) }
+				c.fault.Times = 1
 			}
 			s.Inject(c.fault)
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
@@ -149,7 +150,8 @@ func TestAnnotateUncached(t *testing.T) {
 func TestEvents(t *testing.T) {
 	s := kubetest.New(t)
 	r := start(t, s, nil).ready()
-	web, db := Ref{Namespace: "default", Name: "web", UID: "u-web"}, Ref{Namespace: "default", Name: "db", UID: "u-db"}
+	web := Ref{Namespace: "default", Name: "web", UID: "u-web"}
+	db := Ref{Namespace: "default", Name: "db", UID: "u-db"}
 	for range 20 { // the kubelet retries
 		r.Event(web, "Warning", "NoNetworkFound", "m", cause.Detail{})
 	}

@@ -72,7 +72,8 @@ func newCerts(tb testing.TB, askClients bool) *certs {
 	if askClients {
 		pool := x509.NewCertPool()
 		pool.AddCert(ca)
-		c.server.ClientCAs, c.server.ClientAuth = pool, tls.RequireAndVerifyClientCert
+		c.server.ClientCAs = pool
+		c.server.ClientAuth = tls.RequireAndVerifyClientCert
 	}
 	return c
 }

@@ -48,7 +48,8 @@ func TestPublishWritesAtOnceWhenWoken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), interval/2)
 		defer cancel()
-		now, writes := wake.New(), 0
+		now := wake.New()
+		writes := 0
 		now.Raise()
 		err := Publish(ctx, slog.New(slog.DiscardHandler), now, func() Report { return Report{Version: strings.Repeat("v", writes)} }, func(context.Context, string) error {
 			writes++

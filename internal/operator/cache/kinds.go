@@ -26,7 +26,8 @@ const (
 )
 
 func (c *Cache) addKinds(f Features) {
-	core, driver := corev1.SchemeGroupVersion, v2alpha1.GroupVersion()
+	core := corev1.SchemeGroupVersion
+	driver := v2alpha1.GroupVersion()
 
 	c.CiliumNodes = newKind(c, f.nodeMetadata(CiliumNodeKind, "ciliumnodes"))
 	c.Nodes = newKind(c, f.nodeMetadata(NodeKind, "nodes"))
@@ -36,7 +37,8 @@ func (c *Cache) addKinds(f Features) {
 
 	pods := config(core.WithKind("Pod"), "pods", &corev1.PodList{}, f.trimPod)
 	if !f.Services { // a Role is then enough
-		pods.Namespace, pods.Labels = f.Namespace, agentSelector.String()
+		pods.Namespace = f.Namespace
+		pods.Labels = agentSelector.String()
 	}
 	c.Pods = newKind(c, pods)
 

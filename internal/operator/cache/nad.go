@@ -46,7 +46,8 @@ func (f Features) trimNAD(o metav1.Object, config string) *NAD {
 	}
 	if f.Placement {
 		delete(annotations, corev1.LastAppliedConfigAnnotation)
-		n.Annotations, n.CreationTimestamp = annotations, o.GetCreationTimestamp()
+		n.Annotations = annotations
+		n.CreationTimestamp = o.GetCreationTimestamp()
 	}
 	return n
 }

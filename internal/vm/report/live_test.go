@@ -361,7 +361,8 @@ func TestStuckAgent(t *testing.T) {
 	f.applyVMI(1, "bridge", `[{name: default, mac: "02:00:00:00:00:01", ipAddress: 10.7.7.7, ipAddresses: [10.7.7.7],
   interfaceName: ens3, infoSource: "domain, guest-agent", queueCount: 1, linkState: up}]`)
 	libvirt := libvirttest.New("ns_" + vmName(1))
-	libvirt.Mute, libvirt.XML = true, strings.Replace(libvirt.XML, "<alias", "<link state='down'/><alias", 1)
+	libvirt.Mute = true
+	libvirt.XML = strings.Replace(libvirt.XML, "<alias", "<link state='down'/><alias", 1)
 	defer libvirt.Drop()
 
 	r, stop := f.start(t, Publish, func(r *Reporter) {

@@ -170,7 +170,8 @@ func TestOnlyLastingDifferencesCount(t *testing.T) {
 		r := &Reporter{cfg: Config{Mode: Observe}, lastingAfter: 3 * time.Minute}
 		r.queue = workqueue.NewTypedRateLimitingQueue(workqueue.DefaultTypedControllerRateLimiter[string]())
 		defer r.queue.ShutDown()
-		vmi, vm := &v1.VirtualMachineInstance{Status: v1.VirtualMachineInstanceStatus{Phase: v1.Running}}, &trackedVM{}
+		vmi := &v1.VirtualMachineInstance{Status: v1.VirtualMachineInstanceStatus{Phase: v1.Running}}
+		vm := &trackedVM{}
 		for i, step := range []struct {
 			conflicts int
 			lasting   bool

@@ -66,8 +66,11 @@ func (f *tapRig) run(mode Mode, changes ...func(*Reporter)) (r *Reporter, stop f
 	r, stop = f.start(f.t, mode, slices.Concat([]func(*Reporter){
 		dialing(func() (net.Conn, error) { return f.libvirt.Dial(), nil }),
 		func(r *Reporter) {
-			r.cfg.ObservedAddresses, r.processes = true, source.NewProcesses(f.proc)
-			r.cfg.Times.Fast, r.cfg.Times.Slow, r.cfg.Times.Grace = 20*time.Millisecond, 20*time.Millisecond, 200*time.Millisecond
+			r.cfg.ObservedAddresses = true
+			r.processes = source.NewProcesses(f.proc)
+			r.cfg.Times.Fast = 20 * time.Millisecond
+			r.cfg.Times.Slow = 20 * time.Millisecond
+			r.cfg.Times.Grace = 200 * time.Millisecond
 			r.cfg.Pods = func(string) (Pod, bool) { return Pod{Namespace: "ns", UID: tappedPod}, !f.noPods.Load() }
 		},
 	}, changes)...)

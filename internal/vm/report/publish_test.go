@@ -64,7 +64,8 @@ func TestRefusedPatch(t *testing.T) {
 	r, stop := f.start(t, Publish)
 	defer stop()
 	tried := func() (n int, wait time.Duration) {
-		vmi, now := r.get("ns/"+vmName(0)), time.Now()
+		vmi := r.get("ns/" + vmName(0))
+		now := time.Now()
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		vm := r.vms["ns/"+vmName(0)]

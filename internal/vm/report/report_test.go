@@ -133,7 +133,8 @@ func TestWritesArePaced(t *testing.T) {
 // Minor changes cannot delay major ones, and major changes are rate-limited too.
 func TestMajorChangesAreNotStarved(t *testing.T) {
 	now := time.Unix(1000, 0)
-	w, vmi := newWriteLimiter(), &v1.VirtualMachineInstance{}
+	w := newWriteLimiter()
+	vmi := &v1.VirtualMachineInstance{}
 	try := func(what change) bool {
 		if w.wait(vmi, what, now) > 0 {
 			return false
@@ -304,7 +305,8 @@ func TestFromPod(t *testing.T) {
 		"without addresses":     {shared, `[{"name":"ns/shared","interface":"net1","ips":[]}]`, nil},
 		"nothing but addresses": {[]v1.Network{multus("red", "one")}, `[{"ips":["192.0.2.1"]}]`, nil},
 	} {
-		vmi.Spec.Networks, vmi.Spec.Domain.Devices.Interfaces = c.networks, nil
+		vmi.Spec.Networks = c.networks
+		vmi.Spec.Domain.Devices.Interfaces = nil
 		for _, n := range c.networks {
 			vmi.Spec.Domain.Devices.Interfaces = append(vmi.Spec.Domain.Devices.Interfaces, v1.Interface{Name: n.Name})
 		}

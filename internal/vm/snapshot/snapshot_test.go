@@ -50,13 +50,15 @@ func large(nics int) VM {
 	var in vmistatus.Input
 	d := &vmistatus.Domain{}
 	for i := range nics {
-		name, mac := fmt.Sprint("net", i), fmt.Sprintf("0200%08x", i)
+		name := fmt.Sprint("net", i)
+		mac := fmt.Sprintf("0200%08x", i)
 		g := vmistatus.GuestInterface{Name: strings.Repeat("<", 100), MAC: mac}
 		for j := range 40 {
 			g.IPs = append(g.IPs, fmt.Sprintf("2001:db8:aaaa:bbbb:cccc:dddd:%x:%x", i, j))
 		}
 		in.Interfaces = append(in.Interfaces, v1.Interface{Name: name})
-		d.Interfaces, d.Guest = append(d.Interfaces, vmistatus.NIC{Name: name, MAC: mac, Queues: 2, LinkState: "up"}), append(d.Guest, g)
+		d.Interfaces = append(d.Interfaces, vmistatus.NIC{Name: name, MAC: mac, Queues: 2, LinkState: "up"})
+		d.Guest = append(d.Guest, g)
 	}
 	m, _ := Compute(VM{Node: "n1", Pod: "launcher"}, in, source.Snapshot{Domain: d})
 	return m

@@ -82,7 +82,8 @@ func TestGuard(t *testing.T) {
 			g := newGuard(here, func() { events++ })
 			session := g.session()
 			close(session.attached)
-			g.sent, g.sentCall = 1, call{programRemote, 212}
+			g.sent = 1
+			g.sentCall = call{programRemote, 212}
 			if asked := map[string]uint32{"truncated addresses": 353, "too many records": 353, "too many addresses": 353, "counts beyond the end": 353, "a stream": 14, "event, then the answer": 316, "unknown procedure": 999}[name]; asked != 0 {
 				g.sentCall.procedure = asked
 			}
@@ -313,7 +314,8 @@ func TestAnswerTooLarge(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := libvirttest.New("ns_vm")
-			f.Guest, f.RawReply = c.guest, c.itself
+			f.Guest = c.guest
+			f.RawReply = c.itself
 			events := make(chan struct{}, 1)
 			conn, err := Dial(t.Context(), f.Dial(), "qemu:///system", func() { events <- struct{}{} })
 			if err != nil {

@@ -170,7 +170,8 @@ func TestDroppedStaysDropped(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := libvirttest.New("ns_vm")
-				good, xml := f.Guest, f.XML
+				good := f.Guest
+				xml := f.XML
 				_, latest := startWatcher(t, f)
 				latest()
 				gone := func(when string) {
@@ -390,7 +391,8 @@ func TestUnreadableAnswer(t *testing.T) {
 					t.Fatalf("%+v %+v, want only a guest agent error", s, s.Domain)
 				}
 				time.Sleep(2 * defaultGrace)
-				before, connections := f.AgentCalls(), f.Dialed()
+				before := f.AgentCalls()
+				connections := f.Dialed()
 				time.Sleep(10 * time.Minute)
 				if n := f.AgentCalls() - before; n < c.least || n > 15 {
 					t.Errorf("the agent was called %d times in ten minutes", n)

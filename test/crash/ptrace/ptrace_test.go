@@ -280,7 +280,8 @@ func TestChildrenRunUntraced(t *testing.T) {
 	ctx, kill := context.WithCancel(t.Context())
 	defer kill()
 	var err error
-	cmd, done := command(t, parent, dir), make(chan struct{})
+	cmd := command(t, parent, dir)
+	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		out, err = ptrace.Run(ctx, cmd)

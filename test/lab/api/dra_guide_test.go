@@ -18,7 +18,8 @@ import (
 
 // The guide's templates get a VF of the PF that they name, and a VF on the PCIe root of their GPU.
 func TestDRAGuideChoosesVFs(t *testing.T) {
-	kube, ns := draCluster(t), lab.Namespace(t)
+	kube := draCluster(t)
+	ns := lab.Namespace(t)
 	n := newNode(t, kube, "two-port-node") // ens1f0 sorts first, and its root has no GPU
 	n.host.AddPF("0000:31:00.0", "ens1f1", 8)
 	n.host.ChangeFunction("0000:31:00.0", func(f *pci.Function) { f.PCIeRoot = rootOf(4) })

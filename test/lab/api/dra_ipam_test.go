@@ -43,7 +43,8 @@ spec: {resourceClaims: [{name: r, resourceClaimName: %[1]s}], containers: [{name
 
 // Two claims take turns with a range's only address, under the shipped RBAC rules and policy.
 func TestDRALeasedAddresses(t *testing.T) {
-	kube, ns := draCluster(t), lab.Namespace(t)
+	kube := draCluster(t)
+	ns := lab.Namespace(t)
 	lab.Apply(t, shipped(t, "ipam/crd-addressleases.yaml", "ipam/rbac.yaml", "ipam/policy.yaml"), "--server-side", "--force-conflicts")
 	n := newNode(t, kube, "worker-node-1")
 	var outage atomic.Bool

@@ -27,7 +27,9 @@ func TestDRAAgentWritesOnlyItsOwnSlices(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	admin, agent, dry := kube.ResourceV1().ResourceSlices(), client.ResourceV1().ResourceSlices(), []string{metav1.DryRunAll}
+	admin := kube.ResourceV1().ResourceSlices()
+	agent := client.ResourceV1().ResourceSlices()
+	dry := []string{metav1.DryRunAll}
 	for i, c := range []struct{ node, driver, pool, refusal string }{
 		{"n2", draDriver, "n2/fast", "the node that its token is bound to"},
 		{"", draDriver, "n1/fast", "the node that its token is bound to"},
@@ -41,7 +43,8 @@ func TestDRAAgentWritesOnlyItsOwnSlices(t *testing.T) {
 			Spec:       resourceapi.ResourceSliceSpec{Driver: c.driver, NodeName: &c.node, Pool: resourceapi.ResourcePool{Name: c.pool, ResourceSliceCount: 1}},
 		}
 		if c.node == "" {
-			slice.Spec.NodeName, slice.Spec.AllNodes = nil, new(true)
+			slice.Spec.NodeName = nil
+			slice.Spec.AllNodes = new(true)
 		}
 		want := func(verb string, write func() error) {
 			t.Helper()
@@ -70,7 +73,8 @@ func TestDRAAgentWritesOnlyItsOwnSlices(t *testing.T) {
 }
 
 func TestDRAAgentCannotChangeAnAllocation(t *testing.T) {
-	kube, ns := draCluster(t), lab.Namespace(t)
+	kube := draCluster(t)
+	ns := lab.Namespace(t)
 	n := startNode(t, kube, "allocation-1")
 	n.configure(trialConfig)
 	trialClass(t, kube, ns, "[]")
@@ -83,7 +87,8 @@ func TestDRAAgentCannotChangeAnAllocation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	admin, agent := kube.ResourceV1().ResourceClaims(ns), client.ResourceV1().ResourceClaims(ns)
+	admin := kube.ResourceV1().ResourceClaims(ns)
+	agent := client.ResourceV1().ResourceClaims(ns)
 	dry := metav1.UpdateOptions{DryRun: []string{metav1.DryRunAll}}
 
 	for name, change := range map[string]func(*resourceapi.ResourceClaimStatus){

@@ -87,7 +87,8 @@ func (n *draNode) wholePool(devices, slices int) (generation int64) {
 	n.t.Helper()
 	eventually.NoError(n.t, "the pool to be whole", func() error {
 		generation = 0
-		all, found := n.slices(), 0
+		all := n.slices()
+		found := 0
 		for _, s := range all {
 			found += len(s.Spec.Devices)
 			pool := s.Spec.Pool

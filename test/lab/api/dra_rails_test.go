@@ -147,7 +147,8 @@ func wantEcho(t *testing.T, pod, fabric *kernel.Netns, from netip.Addr, link str
 
 // examples/cluster/gpu-rails.yaml is scheduled as written, and each of its rails carries its own packets.
 func TestDRAEightRails(t *testing.T) {
-	kube, ns := draCluster(t), lab.Namespace(t)
+	kube := draCluster(t)
+	ns := lab.Namespace(t)
 	fabric, pod := newNetns(t), newNetns(t)
 	lab.Apply(t, shipped(t, "ipam/crd-addressleases.yaml", "ipam/rbac.yaml", "ipam/policy.yaml"), "--server-side", "--force-conflicts")
 	n := newNode(t, kube, "rails-node")
@@ -189,7 +190,8 @@ func TestDRAEightRails(t *testing.T) {
 // The example works with the changes that the guide describes for InfiniBand, also after it had to wait for a
 // partly used node.
 func TestDRAEightInfiniBandRails(t *testing.T) {
-	kube, ns := draCluster(t), lab.Namespace(t)
+	kube := draCluster(t)
+	ns := lab.Namespace(t)
 	n := newNode(t, kube, "infiniband-node")
 	nics := gpuNICs("InfiniBand")
 	n.kernel = sysfsKernel{memory{n.host}, imitateSysfs(t, nics)}
@@ -278,7 +280,8 @@ spec: {resourceClaims: [{name: r, resourceClaimName: %[1]s}], containers: [{name
 
 // Whatever the scheduler allocates, a prepared request has distinct devices, and the remedies work.
 func TestDRASharedPoolGivesDistinctDevices(t *testing.T) {
-	kube, ns := draCluster(t), lab.Namespace(t)
+	kube := draCluster(t)
+	ns := lab.Namespace(t)
 	n := newNode(t, kube, "shared-node")
 	n.atEnd("the feature gate", func(ctx context.Context) error { return lab.Cluster(t).SetFeatureGates(ctx, "") })
 	noError(t, lab.Cluster(t).SetFeatureGates(t.Context(), "DRAConsumableCapacity=true"))

@@ -80,7 +80,8 @@ func newUnlikeNode(t *testing.T) *draNode {
 // With allocationMode All, the scheduler evaluates a selector for every device, and an error stops the pod.
 // adminAccess leaves the devices free for the next selector.
 func TestDRASelectorsOfTheManual(t *testing.T) {
-	n, ns := newUnlikeNode(t), lab.Namespace(t)
+	n := newUnlikeNode(t)
+	ns := lab.Namespace(t)
 	n.addGPUs(ns)
 	n.applyUntilEnd(ns, "{apiVersion: resource.k8s.io/v1, kind: DeviceClass, metadata: {name: any-device}, spec: {}}")
 	_, err := lab.Cluster(t).Kubectl(t.Context(), "", "label", "namespace", ns, "resource.kubernetes.io/admin-access=true")

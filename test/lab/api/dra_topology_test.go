@@ -55,7 +55,8 @@ func TestDRASchedulerAlignsAWholeNICWithAGPU(t *testing.T) {
 	kube := draCluster(t)
 	n := newNode(t, kube, "gpu-node")
 	for i, bus := range []string{"40", "80", "c0"} {
-		addr, name := pci.Addr("0000:"+bus+":01.0"), fmt.Sprint("eth", i+1)
+		addr := pci.Addr("0000:" + bus + ":01.0")
+		name := fmt.Sprint("eth", i+1)
 		n.host.AddPF(addr, name, 0)
 		n.host.ChangeFunction(addr, func(f *pci.Function) { f.PCIeRoot, f.RDMA = "pci0000:"+bus, fmt.Sprint("mlx5_", i) })
 		n.host.ChangeLink(kernel.Namespace{}, name, func(l *kernel.Link) { l.Up = false })

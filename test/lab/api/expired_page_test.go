@@ -23,7 +23,8 @@ import (
 // The test lists events, because the API server has no cache of them, and so reads each page from etcd.
 func TestListStartsAgainAfterEtcdIsCompacted(t *testing.T) {
 	featuretesting.SetFeatureDuringTest(t, clientfeatures.WatchListClient, false)
-	cp, namespace := lab.Cluster(t), lab.Namespace(t)
+	cp := lab.Cluster(t)
+	namespace := lab.Namespace(t)
 	create := func(name string) (version string) {
 		event := &corev1.Event{ObjectMeta: metav1.ObjectMeta{Name: name}, InvolvedObject: corev1.ObjectReference{Namespace: namespace}}
 		event, err := kubernetes.NewForConfigOrDie(cp.Config()).CoreV1().Events(namespace).Create(t.Context(), event, metav1.CreateOptions{})

@@ -81,7 +81,9 @@ func (r *ipamRig) operatorHeap() float64 {
 // lease. Each node has one connection, whose TLS handshake is included.
 func BenchmarkIPAMReconnect(b *testing.B) {
 	const step, least = 10 * time.Second, 4 // steps, which outlast the longest pause of a watch
-	r, cp, n := newIPAMRig(b), lab.Cluster(b), *allocators
+	r := newIPAMRig(b)
+	cp := lab.Cluster(b)
+	n := *allocators
 	serverCPU(b) // fail early
 	empty := r.operatorHeap()
 	uses := make([][]lease.Use, n)

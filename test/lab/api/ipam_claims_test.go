@@ -28,9 +28,12 @@ func (r *ipamRig) applyNetwork(keys string) {
 
 // TestIPAMRestore follows "With kubectl" in docs/operations/backup.md.
 func TestIPAMRestore(t *testing.T) {
-	r, cp := newIPAMRig(t), lab.Cluster(t)
+	r := newIPAMRig(t)
+	cp := lab.Cluster(t)
 	r.applyNetwork(stickyPool)
-	a, req, first := r.allocator("a"), r.request(stickyPool, ""), r.pod("web-0", "StatefulSet", "old")
+	a := r.allocator("a")
+	req := r.request(stickyPool, "")
+	first := r.pod("web-0", "StatefulSet", "old")
 	r.gets("10.0.0.5/24", a, first, req)
 	backup, err := cp.Kubectl(t.Context(), "", "get", "ipamclaims", "--namespace="+r.namespace, "--output=json")
 	r.must(err)
@@ -46,7 +49,9 @@ func TestIPAMRestore(t *testing.T) {
 	r.must(json.Unmarshal([]byte(backup), &list))
 	for i := range list.Items {
 		c := &list.Items[i]
-		c.UID, c.ResourceVersion, c.OwnerReferences = "", "", nil
+		c.UID = ""
+		c.ResourceVersion = ""
+		c.OwnerReferences = nil
 	}
 	restore, err := json.Marshal(list)
 	r.must(err)
@@ -86,9 +91,11 @@ func TestIPAMOperatorPreparesEarlierObjectsForBackups(t *testing.T) {
 
 // The operator must not undo an orphaning delete that has reached the claim before the pod.
 func TestIPAMOperatorAdoptsClaimsOfLiveStatefulSets(t *testing.T) {
-	r, cp := newIPAMRig(t), lab.Cluster(t)
+	r := newIPAMRig(t)
+	cp := lab.Cluster(t)
 	r.node("a", nil)
-	a, req := r.allocator("a"), r.request(`"range":"10.0.0.0/24","sticky":true`, "")
+	a := r.allocator("a")
+	req := r.request(`"range":"10.0.0.0/24","sticky":true`, "")
 	uids := map[string]types.UID{}
 	for _, name := range []string{"deleting", "live"} { // the operator visits their claims in this order
 		lab.Apply(t, fmt.Sprintf("---\n"+`{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: %s, finalizers: [example.com/keep]}, spec: {replicas: 0,

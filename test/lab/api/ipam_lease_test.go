@@ -22,7 +22,8 @@ import (
 
 // The simulation's store behaves like the API server.
 func TestIPAMStores(t *testing.T) {
-	r, ctx := newIPAMRig(t), t.Context()
+	r := newIPAMRig(t)
+	ctx := t.Context()
 	for _, store := range []lease.Store{r.admin, lease.NewMemory()} {
 		t.Logf("%T", store)
 		addr := netip.MustParseAddr("fd00::400")
@@ -74,7 +75,8 @@ func TestIPAMStores(t *testing.T) {
 
 // The agent's role can ask which addresses of a full range were freed.
 func TestIPAMFreedAddresses(t *testing.T) {
-	r, ctx := newIPAMRig(t), t.Context()
+	r := newIPAMRig(t)
+	ctx := t.Context()
 	addrs := []netip.Addr{netip.MustParseAddr("10.0.3.255"), netip.MustParseAddr("10.0.4.0"), netip.MustParseAddr("10.0.4.1")}
 	full := ipam.Set{{First: addrs[0], Last: addrs[1]}} // in two blocks, and without the third address
 	for _, store := range []lease.Store{r.store("a"), lease.NewMemory()} {
@@ -145,7 +147,9 @@ func TestIPAMFillsPoolExactly(t *testing.T) {
 func TestIPAMClaimOfVM(t *testing.T) {
 	r := newIPAMRig(t)
 	const vmi = "VirtualMachineInstance"
-	a, b, req := r.allocator("a"), r.allocator("b"), r.request(`"range":"10.0.0.0/16","ipRanges":[{"range":"fd00::/64"}]`, "vm")
+	a := r.allocator("a")
+	b := r.allocator("b")
+	req := r.request(`"range":"10.0.0.0/16","ipRanges":[{"range":"fd00::/64"}]`, "vm")
 	source := r.pod("source", vmi, "first")
 	_, err := r.allocate(a, source, req)
 	r.fails(err, lease.ErrClaim)
@@ -188,14 +192,18 @@ func TestIPAMOperator(t *testing.T) {
 		r.namespace, leaseNetwork(pool)))
 	r.node("a", nil)
 	r.node("b", nil)
-	a, b, req := r.allocator("a"), r.allocator("b"), r.request(pool, "")
+	a := r.allocator("a")
+	b := r.allocator("b")
+	req := r.request(pool, "")
 	add := func(on *lease.Allocator, pod lease.Reference) string {
 		t.Helper()
 		addr, err := r.allocate(on, pod, req)
 		r.must(err)
 		return addr
 	}
-	replica, gone, onLiveNode := r.pod("web-0", set, "set"), r.pod("gone", "Job", "job"), r.pod("on-live-node", "Job", "job")
+	replica := r.pod("web-0", set, "set")
+	gone := r.pod("gone", "Job", "job")
+	onLiveNode := r.pod("on-live-node", "Job", "job")
 	addr := add(a, replica)
 	add(a, gone)
 	add(a, r.pod("remaining", "Job", "job"))

@@ -123,7 +123,10 @@ func (r *ipamRig) request(keys, claim string) ipam.Request {
 	r.must(err)
 	req, err := config.Request(nil, nil)
 	r.must(err)
-	req.Network, req.CNIName, req.Interface, req.Claim = r.namespace+"/data", "data", "net1", claim
+	req.Network = r.namespace + "/data"
+	req.CNIName = "data"
+	req.Interface = "net1"
+	req.Claim = claim
 	return req
 }
 

@@ -20,7 +20,8 @@ func (r *ipamRig) stoppedReplica() {
 	// A sticky NAD of an earlier test has the same CNI name, so the claim would count as needed.
 	r.kubectl("delete", "network-attachment-definitions", "--all-namespaces", "--field-selector=metadata.name=data")
 	r.applyNetwork(stickyPool)
-	a, pod := r.allocator("a"), r.pod("owner-0", "StatefulSet", "set")
+	a := r.allocator("a")
+	pod := r.pod("owner-0", "StatefulSet", "set")
 	r.gets("10.0.0.5/24", a, pod, r.request(stickyPool, ""))
 	r.release(a, pod)
 	r.deletePod(pod)
@@ -80,7 +81,8 @@ func TestIPAMClaimFollowsARenamedNetwork(t *testing.T) {
 	lab.Apply(t, fmt.Sprintf("---\n"+`{apiVersion: k8s.cni.cncf.io/v1, kind: NetworkAttachmentDefinition, metadata: {name: storage}, spec: {config: %q}}`,
 		`{"type":"macvlan","ipam":{"type":"`+ipam.Type+`",`+stickyPool+`}}`), "--namespace="+r.namespace)
 	req := r.request(stickyPool, "")
-	req.Network, req.CNIName = r.namespace+"/storage", "storage"
+	req.Network = r.namespace + "/storage"
+	req.CNIName = "storage"
 	r.gets("10.0.0.5/24", r.allocator("a"), r.pod("owner-0", "StatefulSet", "set"), req)
 	operate(t, "--enable-ipam", "--look=200ms", "--lease=30s").ready()
 	inTime(t, "the claim and the lease to name the new network", func() error {

@@ -44,7 +44,10 @@ func newVMRig(t *testing.T) *ipamRig {
 
 func TestIPAMVMKeepsAddressWithoutClaim(t *testing.T) {
 	r := newVMRig(t)
-	a, b, launch, req := r.allocator("a"), r.allocator("b"), r.startVMI(), r.request(`"range":"10.0.0.5-10.0.0.5/24"`, "")
+	a := r.allocator("a")
+	b := r.allocator("b")
+	launch := r.startVMI()
+	req := r.request(`"range":"10.0.0.5-10.0.0.5/24"`, "")
 	req.VM = true
 	source, target := launch("source", "a"), launch("target", "b")
 	r.gets("10.0.0.5/24", a, source, req)
@@ -58,7 +61,8 @@ func TestIPAMVMKeepsAddressWithoutClaim(t *testing.T) {
 func TestIPAMStickyVMRestartsAndMovesToAnotherSubnet(t *testing.T) {
 	r := newVMRig(t)
 	r.node("a", nil)
-	a, req := r.allocator("a"), r.request(stickyPool, "")
+	a := r.allocator("a")
+	req := r.request(stickyPool, "")
 	req.VM = true
 	first := r.startVMI()("first", "a")
 	r.gets("10.0.0.5/24", a, first, req)

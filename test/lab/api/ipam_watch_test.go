@@ -67,7 +67,8 @@ func (r *ipamRig) runAllocator(node string, conn *rest.Config, uses []lease.Use)
 // Each node runs an allocator and its watch with the agent's permissions, and has one address. The log has
 // the cost in requests.
 func TestIPAMLeasesHeal(t *testing.T) {
-	r, n := newIPAMRig(t), *allocators
+	r := newIPAMRig(t)
+	n := *allocators
 	start := time.Now()
 	done := func(what string) {
 		t.Helper()

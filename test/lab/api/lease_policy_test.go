@@ -41,7 +41,9 @@ func newPolicyRig(t *testing.T) *policyRig {
 	r.kubectl("apply", dir+"rbac.yaml", dir+"ipam/rbac.yaml", dir+"ipam/policy.yaml", dir+"ipam/crd-addressleases.yaml", dir+"ipam/crd-ipamclaims.yaml")
 	r.kubectl("wait", "--for=condition=Established", "crd", "--all")
 	t.Cleanup(func() { r.kubectl("delete", "addressleases", "--all") })
-	r.admin, r.a, r.b = r.connect(lab.Cluster(t).Config()), r.agentOn(policyNodeA), r.agentOn(policyNodeB)
+	r.admin = r.connect(lab.Cluster(t).Config())
+	r.a = r.agentOn(policyNodeA)
+	r.b = r.agentOn(policyNodeB)
 	unbound := r.agent()
 	eventually.NoError(t, "the policy to refuse a token without a node", func() error {
 		_, err := unbound.Create(t.Context(), r.object(policyNodeA))

@@ -24,7 +24,8 @@ const networkStatus = "k8s.v1.cni.cncf.io/network-status"
 // everywhere is set, a ClusterRole.
 func (r *servicesRig) podsAs(account, role string, everywhere bool) typedcorev1.PodInterface {
 	r.t.Helper()
-	name, kind := r.ns+"-"+account, "role"
+	name := r.ns + "-" + account
+	kind := "role"
 	if everywhere {
 		kind = "clusterrole"
 	}

@@ -115,7 +115,8 @@ func BenchmarkReadinessToEndpoint(b *testing.B) {
 // createTwin creates an ordinary Service for the pods of an app.
 func (r *servicesRig) createTwin(name, app string) {
 	twin := r.service(name)
-	twin.Annotations, twin.Spec.Selector = nil, map[string]string{"app": app}
+	twin.Annotations = nil
+	twin.Spec.Selector = map[string]string{"app": app}
 	r.create(twin)
 }
 

@@ -105,8 +105,10 @@ func (r *servicesRig) pod(app, name, ips string, ready corev1.ConditionStatus) *
 func (r *servicesRig) setStatus(pod *corev1.Pod, phase corev1.PodPhase, ready corev1.ConditionStatus) *corev1.Pod {
 	r.t.Helper()
 	pod.ResourceVersion = ""
-	pod.Status.Phase, pod.Status.Conditions = phase, []corev1.PodCondition{{Type: corev1.PodReady, Status: ready}}
-	pod.Status.PodIP, pod.Status.PodIPs = "10.244.0.9", []corev1.PodIP{{IP: "10.244.0.9"}}
+	pod.Status.Phase = phase
+	pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: ready}}
+	pod.Status.PodIP = "10.244.0.9"
+	pod.Status.PodIPs = []corev1.PodIP{{IP: "10.244.0.9"}}
 	pod, err := r.kube.CoreV1().Pods(r.ns).UpdateStatus(r.t.Context(), pod, metav1.UpdateOptions{})
 	r.must(err)
 	return pod

@@ -100,7 +100,10 @@ func (r *takeoverRig) client(writes int) *rest.Client {
 type takeoverCommand func(context.Context, *rest.Client, ipam.Options) error
 
 func (r *takeoverRig) try(command takeoverCommand, writes int, o ipam.Options) error {
-	o.Settle, o.Namespace, o.Out, o.Progress = time.Millisecond, r.ns, io.Discard, io.Discard
+	o.Settle = time.Millisecond
+	o.Namespace = r.ns
+	o.Out = io.Discard
+	o.Progress = io.Discard
 	return command(r.t.Context(), r.client(writes), o)
 }
 

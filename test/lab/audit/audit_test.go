@@ -80,7 +80,8 @@ func healthy() audit.Snapshot {
 
 // loseLink removes net1 from db-2, its network-status and the endpoints.
 func loseLink(s *audit.Snapshot) {
-	s.Sandboxes[1].Links, s.Slices = s.Sandboxes[1].Links[:1], s.Slices[:1]
+	s.Sandboxes[1].Links = s.Sandboxes[1].Links[:1]
+	s.Slices = s.Slices[:1]
 	primary, _, _ := strings.Cut(s.Pods[1].Annotations[status], ",{")
 	s.Pods[1].Annotations[status] = primary + "]"
 }
@@ -92,7 +93,9 @@ func warn(s *audit.Snapshot) {
 }
 
 func deletePod(s *audit.Snapshot) {
-	s.Pods, s.Sandboxes, s.Slices = s.Pods[:1], s.Sandboxes[:1], s.Slices[:1]
+	s.Pods = s.Pods[:1]
+	s.Sandboxes = s.Sandboxes[:1]
+	s.Slices = s.Slices[:1]
 }
 
 // exclude takes host n and those from 100 out of the range.
@@ -103,9 +106,12 @@ func exclude(s *audit.Snapshot, n byte) {
 // succeed replaces db-2 with a pod that has host n.
 func succeed(s *audit.Snapshot, n int) {
 	now := addresses("10.70.0.%d", n)
-	s.Pods[1].UID, s.Sandboxes[1].Links[1].Addresses = "successor", now
+	s.Pods[1].UID = "successor"
+	s.Sandboxes[1].Links[1].Addresses = now
 	s.Pods[1].Annotations[status] = strings.Replace(s.Pods[1].Annotations[status], "10.70.0.2", now[0].String(), 1)
-	s.Slices[1].Endpoints[0].Addresses[0], s.Leases[1].Spec.Address, s.Leases[1].Spec.Holders[0].Pod.UID = now[0].String(), now[0], "successor"
+	s.Slices[1].Endpoints[0].Addresses[0] = now[0].String()
+	s.Leases[1].Spec.Address = now[0]
+	s.Leases[1].Spec.Holders[0].Pod.UID = "successor"
 }
 
 func TestEachCheckCanFail(t *testing.T) {
@@ -134,13 +140,15 @@ func TestEachCheckCanFail(t *testing.T) {
 		"leaked lease":    {func(s *audit.Snapshot) { deletePod(s); s.Leases[1].Spec.Holders = nil }, "neither a holder nor a claim"},
 		"claimed lease": {func(s *audit.Snapshot) {
 			deletePod(s)
-			s.Leases[1].Spec.Holders, s.Leases[1].Spec.Claim.Name = nil, "c"
+			s.Leases[1].Spec.Holders = nil
+			s.Leases[1].Spec.Claim.Name = "c"
 			json.Unmarshal([]byte(`[{"metadata":{"name":"c"},"status":{"ips":["10.70.0.2/24"]}}]`), &s.Claims)
 		}, ""},
 		"conflict":      {func(s *audit.Snapshot) { s.Events = []corev1.Event{{Reason: "AddressConflict"}} }, "has the event AddressConflict"},
 		"address moved": {func(s *audit.Snapshot) { s.Sandboxes[0].Links[1].Addresses = addresses("10.70.0.%d", 9) }, "want its earlier addresses [10.70.0.1]"},
 		"not sticky": {func(s *audit.Snapshot) {
-			s.Pods[1].UID, s.Sandboxes[1].Links[1].Addresses = "successor", addresses("10.70.0.%d", 9)
+			s.Pods[1].UID = "successor"
+			s.Sandboxes[1].Links[1].Addresses = addresses("10.70.0.%d", 9)
 		}, "want its earlier addresses [10.70.0.2]"},
 		"replaced":               {func(s *audit.Snapshot) { exclude(s, 2); succeed(s, 9) }, ""},
 		"excluded while it runs": {func(s *audit.Snapshot) { exclude(s, 2) }, ""},
@@ -148,7 +156,8 @@ func TestEachCheckCanFail(t *testing.T) {
 		"no longer sticky":       {func(s *audit.Snapshot) { s.Networks[0].Sticky = false; succeed(s, 9) }, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			history, s := audit.History{}, healthy()
+			history := audit.History{}
+			s := healthy()
 			wantError(t, history.Check(s), "")
 			c.change(&s)
 			errs := []error{s.Check(), history.Check(s)}

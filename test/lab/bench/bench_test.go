@@ -166,7 +166,8 @@ func TestOnlyAnIdleHostIsPublished(t *testing.T) {
 		"stays busy":   {[]string{"-idle=1ns"}, []float64{0.5}, false, false},
 		"only prints":  {[]string{"-docs="}, []float64{2}, true, false},
 	} {
-		dir, measured := t.TempDir(), false
+		dir := t.TempDir()
+		measured := false
 		o, err := parseFlags(append([]string{"-docs", dir, "-parts=single"}, c.flags...))
 		if err != nil {
 			t.Fatal(err)
@@ -209,7 +210,8 @@ func TestCountRequests(t *testing.T) {
 func TestCountAttached(t *testing.T) {
 	pods := make([]corev1.Pod, 4)
 	for i, status := range []string{"", `[{"default":true,"ips":["10.0.0.1"]},{}]`, `[{"ips":["10.1.0.1"]}]`, `[{"ips":["10.1.0.1"]}]`} {
-		pods[i].Name, pods[i].Annotations = fmt.Sprint(i), map[string]string{"k8s.v1.cni.cncf.io/network-status": status}
+		pods[i].Name = fmt.Sprint(i)
+		pods[i].Annotations = map[string]string{"k8s.v1.cni.cncf.io/network-status": status}
 	}
 	if got, err := countAttached(pods[:3], 1, true); got != 1 || err != nil {
 		t.Errorf("got %d, %v; want 1 attached pod", got, err)

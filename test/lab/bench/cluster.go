@@ -64,7 +64,8 @@ func (b *bench) withCluster(ctx context.Context, kubelets bool, f func(*cluster)
 func (c *cluster) prepare(ctx context.Context) (err error) {
 	c.servers = childrenOf(c.PID())
 	config := c.Config()
-	config.QPS, config.ContentType = -1, runtime.ContentTypeProtobuf
+	config.QPS = -1
+	config.ContentType = runtime.ContentTypeProtobuf
 	if c.client, err = kubernetes.NewForConfig(config); err != nil {
 		return err
 	}

@@ -135,11 +135,13 @@ func (n *node) account(cmd *exec.Cmd) {
 // used returns the CPU time of the node and of the control plane so far.
 func (n *node) used() (usage, error) {
 	n.mu.Lock()
-	u, errs := n.calls, []error{n.errCalls}
+	u := n.calls
+	errs := []error{n.errCalls}
 	n.mu.Unlock()
 	add := func(to *float64, read func(int) (float64, error), pid int) {
 		ms, err := read(pid)
-		*to, errs = *to+ms, append(errs, err)
+		*to = *to + ms
+		errs = append(errs, err)
 	}
 	add(&u.CNI, childrenTime, n.PID()) // init waits for detached processes
 	if n.daemon != nil {

@@ -130,7 +130,8 @@ func (n *node) leaseCreator(ctx context.Context) (func(context.Context) error, e
 
 func (b *bench) rates(ctx context.Context, nodes []*node, create func(context.Context) error) error {
 	work := fmt.Sprintf("%d ADDs at once: ", b.width)
-	rate, requests := newRow(work+"addresses per second", "").higherIsBetter(), newRow(work+"API requests per address", "")
+	rate := newRow(work+"addresses per second", "").higherIsBetter()
+	requests := newRow(work+"API requests per address", "")
 	all := map[column][]float64{}
 	// Only the baseline and Weft are close enough to need several runs.
 	for _, n := range append(slices.Repeat(nodes[:2], repeats), nodes[2]) {
@@ -143,7 +144,8 @@ func (b *bench) rates(ctx context.Context, nodes []*node, create func(context.Co
 			return fmt.Errorf("%s: %w", n.column, err)
 		}
 		all[n.column] = append(all[n.column], perSecond)
-		rate.Values[n.column], requests.Values[n.column] = median(all[n.column]), max(requests.Values[n.column], perAddress)
+		rate.Values[n.column] = median(all[n.column])
+		requests.Values[n.column] = max(requests.Values[n.column], perAddress)
 	}
 	b.add(rate,
 		weftRow(work+"ratio to the baseline's rate", "", rate.Values[weft]/rate.Values[static]).higherIsBetter().limit(0.9), requests)

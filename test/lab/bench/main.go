@@ -236,7 +236,8 @@ func (b *bench) measure(ctx context.Context, host string, all []part) error {
 func (b *bench) measurePart(ctx context.Context, p part) error {
 	fmt.Println("bench: measuring", p.name)
 	start := time.Now()
-	b.rows, b.cpu = nil, nil
+	b.rows = nil
+	b.cpu = nil
 	ctx, cancel := context.WithTimeout(ctx, b.timeout)
 	defer cancel()
 	err := p.measure(b, ctx)

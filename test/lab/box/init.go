@@ -122,7 +122,8 @@ func (s *server) start(p Process) error {
 	if err != nil {
 		return fmt.Errorf("start %s: %w", p.Args[0], err)
 	}
-	s.names[pid], s.pids[p.Name] = p.Name, pid
+	s.names[pid] = p.Name
+	s.pids[p.Name] = pid
 	return nil
 }
 

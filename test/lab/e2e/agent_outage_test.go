@@ -108,7 +108,8 @@ func TestAgentReplaced(t *testing.T) {
 	r := newRig(t)
 	r.bridgeNAD("bridge", "roll0", "10.83.0.0/24")
 	ready := r.staysReady()
-	rollouts, old := 0, r.agentPID()
+	rollouts := 0
+	old := r.agentPID()
 	c := &churn{
 		rig: r, parallel: 4, links: 1,
 		networks: func(n int) string { return []string{"bridge", "bridge", ""}[n%3] },

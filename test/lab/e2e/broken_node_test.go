@@ -140,7 +140,8 @@ func (r *brokenRig) otherPluginDirectory() {
 		r.restartRuntime(config, original)
 		r.shell("rm -r /tmp/weft /etc/containerd/config.toml " + dir)
 	})
-	changed, remedy := strings.Replace(original, "/opt/cni/bin", dir, 1), "set the Helm value directories.cniBin="+dir
+	changed := strings.Replace(original, "/opt/cni/bin", dir, 1)
+	remedy := "set the Helm value directories.cniBin=" + dir
 	is17 := lab.OptionsFromEnv().Containerd == build.Containerd17
 	if is17 {
 		changed = original + "[plugins.\"io.containerd.grpc.v1.cri\".cni]\n  bin_dir = \"" + dir + "\"\n"

@@ -35,7 +35,8 @@ type churn struct {
 // run continues until all pods are deleted, and fails the test if progress stalls.
 func (c *churn) run() {
 	c.rig.t.Helper()
-	c.left, c.lastProgress = map[string]string{}, time.Now()
+	c.left = map[string]string{}
+	c.lastProgress = time.Now()
 	verified := map[string]bool{}
 	for tick := time.NewTicker(interval); ; <-tick.C {
 		for len(c.left) < c.parallel && c.more(c.created) {

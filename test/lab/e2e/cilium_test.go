@@ -34,7 +34,8 @@ func TestCilium(t *testing.T) {
 	r.nad("data", fmt.Sprintf(macvlan, "data", "10.56.0.10"))
 	r.nad("nic", fmt.Sprintf(macvlan, lab.PF, "10.56.0.110"))
 	onCilium := func(pod *corev1.Pod) {
-		pod.Spec.NodeName, pod.Spec.NodeSelector = "", map[string]string{corev1.LabelHostname: name}
+		pod.Spec.NodeName = ""
+		pod.Spec.NodeSelector = map[string]string{corev1.LabelHostname: name}
 	}
 	r.create("web", "nic", serving, onCilium)
 	r.create("plain", "", onCilium, withNetAdmin)

@@ -32,7 +32,8 @@ func TestDiagnosis(t *testing.T) {
 	r.helm("upgrade", "--reuse-values", "--set=ipam.enabled=true")
 	r.kubectl("--namespace="+agentNamespace, "rollout", "status", "daemonset/"+agentName, "--timeout="+r.timeout.String())
 	r.kubectl("create", "rolebinding", "tenant", "--clusterrole=edit", "--user=tenant")
-	stuck, running := startFailures(r.other), trafficFailures()
+	stuck := startFailures(r.other)
+	running := trafficFailures()
 	if _, err := r.node.Exec(t.Context(), "sh", "-ec", "ip link add probe0 link data type ipvlan; ip link delete probe0"); err == nil {
 		t.Log("this kernel has ipvlan; TestPluginErrorsAreNamed covers one without it")
 		stuck = slices.DeleteFunc(stuck, func(c injection) bool { return c.cause == "KernelUnsupported" })
@@ -48,8 +49,11 @@ func TestDiagnosis(t *testing.T) {
 // run runs a subtest, so that its failure does not hide those of other causes.
 func (r *diagnosisRig) run(name string, f func(*diagnosisRig)) {
 	r.t.Run(name, func(t *testing.T) {
-		sub, ipam := *r.rig, *r.ipamRig
-		sub.t, sub.timeout, ipam.rig = t, r.timeout/2, &sub
+		sub := *r.rig
+		ipam := *r.ipamRig
+		sub.t = t
+		sub.timeout = r.timeout / 2
+		ipam.rig = &sub
 		f(&diagnosisRig{&ipam, r.other})
 	})
 }
@@ -70,7 +74,8 @@ func (r *diagnosisRig) says(user string, code int, args string, parts ...string)
 
 func (r *diagnosisRig) fails(pod, cause string, parts ...string) {
 	r.t.Helper()
-	args, parts := "explain pod "+r.ns+"/"+pod, append([]string{"Cause: " + cause + " "}, parts...)
+	args := "explain pod " + r.ns + "/" + pod
+	parts = append([]string{"Cause: " + cause + " "}, parts...)
 	r.step("%s", r.says("tenant", 1, args, parts...))
 	r.says("", 1, args, parts...)
 }
@@ -99,7 +104,8 @@ func (r *diagnosisRig) script(node int, script string) {
 func (r *diagnosisRig) start(c numbered, pod string, node int, edit ...string) {
 	r.t.Helper()
 	text := func(s string) string { return c.expand(strings.NewReplacer(edit...).Replace(s)) }
-	namespace, networks := r.ns, `{"name":"`+c.name+`"`+text(c.request)+`}`
+	namespace := r.ns
+	networks := `{"name":"` + c.name + `"` + text(c.request) + `}`
 	if c.cause == "NetworkMissing" {
 		namespace = r.other
 	}

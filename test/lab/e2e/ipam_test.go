@@ -45,7 +45,8 @@ func (r *ipamRig) dualStack() *corev1.Pod {
 		r.t.Errorf("want 4 of 239 addresses used:\n%s", pools)
 	}
 	names := strings.Fields(r.kubectl("get", "pods", "--selector=app=web", "--output=jsonpath={.items[*].metadata.name}"))
-	first, nodes := r.get(names[0]), map[string]bool{}
+	first := r.get(names[0])
+	nodes := map[string]bool{}
 	for _, name := range names {
 		pod := r.get(name)
 		ips := r.ips(pod)

@@ -22,7 +22,8 @@ import (
 
 // A pod gets an address from its node's CIDR and reaches the API server. kubectl exec and logs work.
 func TestPlainPod(t *testing.T) {
-	cp, namespace := lab.Cluster(t), lab.Namespace(t)
+	cp := lab.Cluster(t)
+	namespace := lab.Namespace(t)
 	lab.Apply(t, lab.PodManifest(namespace, "plain", nil))
 	lab.WaitRunning(t, namespace, "plain")
 	node := cp.Nodes()[0]
@@ -59,7 +60,8 @@ func TestContainerdVersion(t *testing.T) {
 // Pods on different nodes reach each other. Run with NODES=2.
 func TestPodsOfAllNodes(t *testing.T) {
 	needs(t, anyNodes)
-	cp, namespace := lab.Cluster(t), lab.Namespace(t)
+	cp := lab.Cluster(t)
+	namespace := lab.Namespace(t)
 	var pods []string
 	for _, n := range cp.Nodes() {
 		name := "on-" + n.Name
@@ -83,7 +85,8 @@ func TestPodsOfAllNodes(t *testing.T) {
 
 // Pods survive a restart of containerd and the kubelet.
 func TestRestart(t *testing.T) {
-	cp, namespace := lab.Cluster(t), lab.Namespace(t)
+	cp := lab.Cluster(t)
+	namespace := lab.Namespace(t)
 	lab.Apply(t, lab.PodManifest(namespace, "before", nil))
 	lab.WaitRunning(t, namespace, "before")
 	for _, n := range cp.Nodes() {

@@ -70,7 +70,8 @@ func (r *rig) becomeReady(total int) {
 	r.t.Helper()
 	for ready := 0; ready < total; {
 		r.wait(fmt.Sprintf("more than %d of %d pods to run", ready, total), func() error {
-			now, last := 0, ""
+			now := 0
+			last := ""
 			for name, pod := range r.pods() {
 				if podReady(pod) {
 					now++

@@ -292,7 +292,8 @@ func (m *migration) migrate() {
 // gc verifies that GC treats the attachments of Multus pods as valid.
 func (m *migration) gc() {
 	m.t.Helper()
-	leases, ids := m.leases(), m.containers()
+	leases := m.leases()
+	ids := m.containers()
 	names := []string{"bare", "new", "old-a", "old-b"}
 	var valid []string
 	for _, name := range names {

@@ -41,7 +41,8 @@ func (r *rig) leasedAddresses(class string) {
 	leases := func() string {
 		return r.kubectl("get", "addressleases", `--output=jsonpath={range .items[*]}{.spec.holders[*].pod.name}={.spec.address}/24 {end}`)
 	}
-	held, reported := leases(), r.kubectl("get", "resourceclaims", "--output=jsonpath={..networkData.ips}")
+	held := leases()
+	reported := r.kubectl("get", "resourceclaims", "--output=jsonpath={..networkData.ips}")
 	for _, pod := range pods {
 		out := r.exec(pod, "sh", "-c", "ip address show net1; ip route")
 		addr := regexp.MustCompile(`203\.0\.113\.\d+/24`).FindString(out)

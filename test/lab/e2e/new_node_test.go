@@ -38,7 +38,8 @@ func TestNewNode(t *testing.T) {
 	for _, name := range names {
 		r.create(name, "bridge, data", func(pod *corev1.Pod) {
 			terms := []corev1.NodeSelectorTerm{{MatchExpressions: []corev1.NodeSelectorRequirement{avoid}}}
-			pod.Spec.NodeName, pod.Spec.Affinity = "", &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{
+			pod.Spec.NodeName = ""
+			pod.Spec.Affinity = &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{
 				RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{NodeSelectorTerms: terms},
 			}}
 		})

@@ -49,7 +49,8 @@ type policySample struct {
 // Packets between pods on two nodes get the verdicts that cyclonus computes for a sample of its cases.
 func TestPolicy(t *testing.T) {
 	needs(t, twoNodes)
-	r, sample := newRig(t), policySample{}
+	r := newRig(t)
+	sample := policySample{}
 	out, err := exec.CommandContext(t.Context(), "go", "-C", filepath.Join(r.cp.Root(), "test/cyclonus"), "run", "-trimpath", "-buildvcs=false", ".").Output()
 	if err = errors.Join(err, json.Unmarshal(out, &sample)); err != nil || len(sample.Cases) == 0 {
 		t.Fatal("get the sample: ", err)
@@ -114,7 +115,8 @@ func (r *rig) startSamplePods(sample *policySample) (paths []string) {
 	}
 	for i, p := range sample.Pods {
 		in(i).create(p.Name, fmt.Sprintf(`[{"namespace":"x","name":"lan","ips":["%s/16"]}]`, p.IP), func(pod *corev1.Pod) {
-			pod.Labels, pod.Spec.Containers[0].Ports = p.Labels, p.Ports
+			pod.Labels = p.Labels
+			pod.Spec.Containers[0].Ports = p.Ports
 		})
 	}
 	for i, p := range sample.Pods {

@@ -76,7 +76,8 @@ func TestLostInterface(t *testing.T) {
 	r.probeFromNodeAddress()
 	r.remove("first")
 	r.startOnMaster(`{"type":"host-local","subnet":"10.59.0.0/24","routes":[{"dst":"198.51.100.0/24"}]}`)
-	address, before := r.address(r.get("web"), "net1", "10.59.0."), r.webState()
+	address := r.address(r.get("web"), "net1", "10.59.0.")
+	before := r.webState()
 	r.deleteMaster()
 	r.event("web", "the interface is lost", "lost0")
 	r.hasLinks("web")
@@ -109,7 +110,8 @@ func TestLostLeasedInterface(t *testing.T) {
 			return nil
 		})
 	}
-	addresses, before := r.ips(r.get("web")), r.webState()
+	addresses := r.ips(r.get("web"))
+	before := r.webState()
 	published(addresses[0])
 	r.deleteMaster()
 	published("")

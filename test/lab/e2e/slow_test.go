@@ -154,7 +154,8 @@ func (r *rig) loadWhereabouts() (leaked int) {
 		}
 		return nil
 	})
-	took, leaked := time.Since(start), held()
+	took := time.Since(start)
+	leaked = held()
 	reservations := strings.Fields(r.kubectl("get", "overlappingrangeipreservations", "--output=name"))
 	r.step("they stopped in %.0f s, with %d events of failed DELs; %d addresses and %d reservations leaked",
 		took.Seconds(), failures("FailedKillPod"), leaked, len(reservations))

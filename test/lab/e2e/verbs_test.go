@@ -62,7 +62,8 @@ func callRuntime(call string) error {
 			return err
 		}
 	}
-	ctx, cni := context.Background(), libcni.NewCNIConfig([]string{"/opt/cni/bin"}, nil)
+	ctx := context.Background()
+	cni := libcni.NewCNIConfig([]string{"/opt/cni/bin"}, nil)
 	switch c.Verb {
 	case "LIST":
 		all, err := cni.GetCachedAttachments("")
@@ -120,7 +121,8 @@ func (r *rig) runtime(c runtimeCall) (string, error) {
 	}
 	// /proc/self/exe works even if the test binary is not visible in the node's root.
 	cmd := exec.CommandContext(r.ctx(), "/proc/self/exe")
-	cmd.Env, cmd.Dir = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", runtimeVariable + "=" + string(text)}, "/"
+	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", runtimeVariable + "=" + string(text)}
+	cmd.Dir = "/"
 	var out, errs strings.Builder
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	if err := r.node.StartCommand(cmd); err != nil {
@@ -224,7 +226,8 @@ func TestGC(t *testing.T) {
 	r.nad("data", dataConfig)
 	r.create("one", "bridge, data")
 	pod := r.running("one")
-	links, leases := r.links(pod), r.leases()
+	links := r.links(pod)
+	leases := r.leases()
 	id := r.containers()["one"]
 
 	// Create a sandbox that the runtime has forgotten and whose namespace is gone.

@@ -28,7 +28,8 @@ spec:
 // A pod gets the networks in its annotation, and network-status lists them.
 func TestPodWithNetworks(t *testing.T) {
 	lab.InstallWeft(t)
-	cp, namespace := lab.Cluster(t), lab.Namespace(t)
+	cp := lab.Cluster(t)
+	namespace := lab.Namespace(t)
 	lab.Apply(t, networks, "--namespace="+namespace)
 	annotations := map[string]string{"k8s.v1.cni.cncf.io/networks": "bridge, data"}
 	for _, name := range []string{"one", "two"} {

@@ -229,7 +229,8 @@ func (r *takeoverRig) wantUnique() map[string]string {
 		if pod.Spec.HostNetwork || pod.Status.Phase != corev1.PodRunning {
 			continue
 		}
-		addresses, networks := r.kernelAddresses(pod), pod.Annotations[networksAnnotation]
+		addresses := r.kernelAddresses(pod)
+		networks := pod.Annotations[networksAnnotation]
 		if len(addresses) != 1+strings.Count(networks, ",")+strings.Count(networks, "named") {
 			r.t.Fatalf("pod %s has %q on the networks %s", name, addresses, networks)
 		}

@@ -22,7 +22,9 @@ import (
 // unshareThread runs do on a thread in new namespaces. The thread stays there until leave is called.
 func unshareThread(t *testing.T, flags int, do func() error) (leave func()) {
 	t.Helper()
-	ready, end, done := make(chan error), make(chan struct{}), make(chan struct{})
+	ready := make(chan error)
+	end := make(chan struct{})
+	done := make(chan struct{})
 	var enter func()
 	enter = func() {
 		runtime.LockOSThread()

@@ -59,7 +59,8 @@ func (n *node) facts(ctx context.Context, w workload) ([]string, error) {
 	for line := range strings.Lines(normalize(state + status)) {
 		line = strings.Join(strings.Fields(line), " ")
 		if heading, ok := strings.CutPrefix(line, "= "); ok {
-			aspect, table = heading, ""
+			aspect = heading
+			table = ""
 		} else if strings.HasSuffix(aspect, "nftables") && strings.HasPrefix(line, "table ") {
 			table = line + " "
 			facts = append(facts, aspect+": "+table)

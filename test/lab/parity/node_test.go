@@ -88,7 +88,8 @@ func startWeft(tb testing.TB, role string, p primary, rows []row) *node {
 // prepareMultus builds Multus and applies its manifest.
 func prepareMultus(tb testing.TB) build.Set {
 	tb.Helper()
-	ctx, cp := tb.Context(), lab.Cluster(tb)
+	ctx := tb.Context()
+	cp := lab.Cluster(tb)
 	builder := build.Builder{Root: cp.Root(), Progress: os.Stderr}
 	built, errBuild := builder.ThickMultus(ctx)
 	source, errSource := builder.MultusSource(ctx, "gopkg.in/k8snetworkplumbingwg/multus-cni.v4")
@@ -102,7 +103,8 @@ func prepareMultus(tb testing.TB) build.Set {
 func startMultus(tb testing.TB, p primary, built build.Set) *node {
 	tb.Helper()
 	const daemon, config, account = "/lab/bin/" + multusDaemon, "/lab/etc/multus.json", "/run/secrets/kubernetes.io/serviceaccount/"
-	ctx, cp := tb.Context(), lab.Cluster(tb)
+	ctx := tb.Context()
+	cp := lab.Cluster(tb)
 	server, err := url.Parse(cp.InsideURL())
 	must(tb, err)
 	n := startNode(tb, "multus", p, lab.BareOptions{Copy: map[string]string{

@@ -77,7 +77,8 @@ func (c *counters) String() string {
 
 func newRig(t *testing.T) *rig {
 	t.Helper()
-	ctx, cp := t.Context(), lab.Cluster(t)
+	ctx := t.Context()
+	cp := lab.Cluster(t)
 	client, err := dynamic.NewForConfig(cp.Config())
 	check(t, err)
 	nads := schema.GroupVersionResource{Group: "k8s.cni.cncf.io", Version: "v1", Resource: "network-attachment-definitions"}

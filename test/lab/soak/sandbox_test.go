@@ -81,7 +81,8 @@ func (r *rig) call(ctx context.Context, s *sandbox, v verb, killAfter time.Durat
 	var kill *time.Timer
 	var start time.Time
 	cni := r.node.CNI(func(cmd *exec.Cmd) {
-		start, kill = time.Now(), time.AfterFunc(killAfter, func() { cmd.Process.Kill() })
+		start = time.Now()
+		kill = time.AfterFunc(killAfter, func() { cmd.Process.Kill() })
 	})
 	if v == add {
 		_, err = cni.AddNetworkList(ctx, r.conf, s.Runtime())

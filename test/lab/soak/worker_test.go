@@ -33,7 +33,8 @@ func (w *worker) done() bool {
 
 func (w *worker) run(ctx context.Context) error {
 	for !w.done() {
-		name, kind := w.name, small
+		name := w.name
+		kind := small
 		if w.random.IntN(2) == 0 { // otherwise the name returns, as in a StatefulSet
 			name += fmt.Sprint("-", w.random.Uint32())
 		}
@@ -127,7 +128,8 @@ func (r *rig) empty(s *sandbox, addKilled bool) error {
 // killDelay picks a random moment of every other call while there are too few kills. A kill that comes
 // too late is thus made up for.
 func (w *worker) killDelay(v verb, s *sandbox) time.Duration {
-	spare, fraction := w.random.IntN(2) == 0, w.random.Float64()
+	spare := w.random.IntN(2) == 0
+	fraction := w.random.Float64()
 	last, known := w.durations.Load(callKind{v, s.workload})
 	if spare || !known || w.count.kills() > w.count.cycles.Load()/cyclesPerKill {
 		return never

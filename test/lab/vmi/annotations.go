@@ -30,8 +30,10 @@ func Annotations(t *testing.T, manifest string, pod *corev1.Pod) (annotations ma
 	}
 	input := fmt.Sprintf(`{"vmi":%s,"pod":%s}`, check(yaml.YAMLToJSON([]byte(manifest))), check(json.Marshal(pod)))
 	cmd := exec.CommandContext(t.Context(), "go", "run", "-trimpath", "./annotate")
-	cmd.Dir, cmd.Env = filepath.Join(lab.Cluster(t).Root(), "test/kubevirt"), append(os.Environ(), "CGO_ENABLED=0")
-	cmd.Stdin, cmd.Stderr = strings.NewReader(input), os.Stderr
+	cmd.Dir = filepath.Join(lab.Cluster(t).Root(), "test/kubevirt")
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	cmd.Stdin = strings.NewReader(input)
+	cmd.Stderr = os.Stderr
 	if err := json.Unmarshal(check(cmd.Output()), &annotations); err != nil {
 		t.Fatal(err)
 	}

@@ -25,7 +25,8 @@ spec:
 func (r *migrationRig) wantFiltered(when string, n *nic) {
 	r.t.Helper()
 	const stranger = "192.0.2.99"
-	host, guest := r.nodes[0].Namespaces, netip.MustParseAddr(n.ips[0])
+	host := r.nodes[0].Namespaces
+	guest := netip.MustParseAddr(n.ips[0])
 	r.script(host, fmt.Sprintf("ip address add %s/24 dev br1; arping -q -f -w 20 -I br1 %s", stranger, guest))
 	defer r.script(host, "ip address delete "+stranger+"/24 dev br1")
 	if _, err := host.Script(r.t.Context(), fmt.Sprintf("nc -w 3 %s 7 </dev/null || ping -c 1 -W 3 %[1]s", guest)); err == nil {

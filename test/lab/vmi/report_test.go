@@ -41,7 +41,8 @@ func besideKubeVirt(t *testing.T, namespace string, p *guest.Pod, g *guest.Guest
 	if info, err := os.Stat(p.Path("run/libvirt/libvirt-sock")); err != nil || info.Sys().(*syscall.Stat_t).Uid != 107 {
 		t.Fatalf("libvirt's socket does not belong to uid 107: %+v, %v", info, err)
 	}
-	ns, before := "--namespace="+namespace, version(t, namespace)
+	ns := "--namespace=" + namespace
+	before := version(t, namespace)
 	kubectl(t, "", "apply", "--kustomize=../../../deploy/vmi/report")
 
 	t.Run("report", func(t *testing.T) {

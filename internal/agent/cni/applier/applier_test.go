@@ -253,7 +253,8 @@ func TestPlugin(t *testing.T) {
 		t.Fatal(err)
 	}
 	got, err := apply.Parse(b)
-	order.Version, order.Conf = 1, []byte(`{"type":"weft-cni","stateDir":"/s","cniVersion":"1.1.0","name":"weft"}`)
+	order.Version = 1
+	order.Conf = []byte(`{"type":"weft-cni","stateDir":"/s","cniVersion":"1.1.0","name":"weft"}`)
 	if diff := cmp.Diff(order, got); err != nil || diff != "" {
 		t.Error(err, diff)
 	}

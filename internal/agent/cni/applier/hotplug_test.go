@@ -82,7 +82,8 @@ func (r *runner) Do(_ context.Context, host string, req apply.Request) (apply.Re
 func (r *runner) has(pairs ...string) {
 	now := *r.sandbox
 	inner := *now.Sandbox
-	now.Sandbox, inner.Attachments = &inner, inner.Attachments[:1:1]
+	now.Sandbox = &inner
+	inner.Attachments = inner.Attachments[:1:1]
 	for i := 0; i < len(pairs); i += 2 {
 		inner.Attachments = append(inner.Attachments, record.Attachment{
 			Attachment: plan.Attachment{Network: pairs[i], Asked: pairs[i+1], Selected: true}, Attempted: true, Done: true,
@@ -147,10 +148,14 @@ func TestNoHotPlugNeeded(t *testing.T) {
 		"already has the requested networks": func(*runner) {},
 		"asks by another form":               func(r *runner) { r.annotation = `[{"name":"neta","namespace":"ns","mac":"02:00:00:00:00:07"}]` },
 		"launcher lost a PCI network": func(r *runner) {
-			r.annotation, r.launcher, r.sandbox.Attachments[1].DeviceID = "", true, "0000:65:00.2"
+			r.annotation = ""
+			r.launcher = true
+			r.sandbox.Attachments[1].DeviceID = "0000:65:00.2"
 		},
 		"launcher's interface gets another network": func(r *runner) {
-			r.annotation, r.launcher, r.sandbox.Attachments[1].Asked = "netb@net1", true, "net1"
+			r.annotation = "netb@net1"
+			r.launcher = true
+			r.sandbox.Attachments[1].Asked = "net1"
 		},
 		"ends":                func(r *runner) { r.annotation, r.ends = "netb", true },
 		"its ADD is not over": func(r *runner) { r.annotation, r.sandbox.Finished = "netb", false },
@@ -174,9 +179,14 @@ func TestNoHotPlugNeeded(t *testing.T) {
 func TestClockSetBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRunner("netb")
-		was, inner := *r.sandbox, *r.sandbox.Sandbox
-		was.Sandbox, was.Begun, was.Undoing = &inner, time.Unix(2, 0), true
-		inner.Key, inner.Finished, inner.Deletes = "old-eth0", false, 1
+		was := *r.sandbox
+		inner := *r.sandbox.Sandbox
+		was.Sandbox = &inner
+		was.Begun = time.Unix(2, 0)
+		was.Undoing = true
+		inner.Key = "old-eth0"
+		inner.Finished = false
+		inner.Deletes = 1
 		r.others = append(r.others, &was)
 		r.follow(t, time.Minute)
 		if len(r.requests) == 0 {

@@ -52,7 +52,8 @@ func (a *Applier) RunRepair(ctx context.Context) error {
 	states := map[linkwatch.LinkID]*repairState{}
 	// running holds the network that is being repaired in each sandbox. That repair owns the sandbox's
 	// states until it sends the key to ended.
-	running, ended := map[journal.Key]string{}, make(chan journal.Key, maxRepairs)
+	running := map[journal.Key]string{}
+	ended := make(chan journal.Key, maxRepairs)
 	busy := func(key journal.Key) bool { _, ok := running[key]; return ok }
 
 	for interval := time.Duration(0); a.lossChanged.Await(ctx, interval, 0); {
@@ -99,7 +100,8 @@ func hasRoom(running map[journal.Key]string, network string) bool {
 
 // repair asks weft-cni to create one interface again, and emits an event for each new failure.
 func (a *Applier) repair(ctx context.Context, l linkwatch.Loss, state *repairState) {
-	s, lost := l.Sandbox, apply.Lost{IfName: l.Attachment.IfName, Unbridged: l.Unbridged}
+	s := l.Sandbox
+	lost := apply.Lost{IfName: l.Attachment.IfName, Unbridged: l.Unbridged}
 	if link := l.Attachment.Link; link != nil {
 		lost.Index = link.Index
 	}

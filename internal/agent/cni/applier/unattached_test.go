@@ -23,7 +23,8 @@ import (
 func TestPodWithoutRecord(t *testing.T) {
 	early := applier.UnreportedPod{PodRef: planner.PodRef{Namespace: "ns", Name: "early", UID: "e"}, RuntimeUID: "e"}
 	ownPrimary, static := early, early
-	ownPrimary.OwnPrimary, static.RuntimeUID = true, "u" // the runner has a record of UID u
+	ownPrimary.OwnPrimary = true
+	static.RuntimeUID = "u" // the runner has a record of UID u
 	for name, tt := range map[string]struct {
 		pod             applier.UnreportedPod
 		disabled, dead  bool

@@ -52,7 +52,8 @@ func (p Published) AppendTo(network []byte) []byte {
 // withCopiedPlugins returns the chosen primary, followed by the plugins of the copies that would take
 // precedence over it without Weft.
 func (p *Publisher) withCopiedPlugins(c Choice, s snapshot) []byte {
-	before, primary := p.copies, c.Primary
+	before := p.copies
+	primary := c.Primary
 	p.copies = map[string]Published{}
 	for _, f := range slices.Backward(s.others) {
 		if name := filepath.Base(f.Path); name < p.opts.ConfName || name >= filepath.Base(c.Path) {
@@ -68,7 +69,8 @@ func (p *Publisher) withCopiedPlugins(c Choice, s snapshot) []byte {
 		if !slices.Equal(copied.Appended(), before[f.Path].Appended()) {
 			p.log.Info("adding the plugins from a copy of Weft's conflist to the primary network", "file", f.Path, "plugins", copied.Appended())
 		}
-		p.copies[f.Path], primary = copied, copied.AppendTo(primary)
+		p.copies[f.Path] = copied
+		primary = copied.AppendTo(primary)
 	}
 	return primary
 }

@@ -59,7 +59,8 @@ func TestFormerAndLateFilesAddNoPlugin(t *testing.T) {
 
 func TestFirstPublicationWaitsForThePlugins(t *testing.T) {
 	n := newNode(t)
-	n.opts.BinDir, n.opts.CheckPlugins = n.dir, true
+	n.opts.BinDir = n.dir
+	n.opts.CheckPlugins = true
 	n.start()
 	n.pub.Allow()
 	n.write("10-a.conflist", confA)

@@ -13,6 +13,8 @@ func (p *Publisher) Pass(now time.Time) time.Duration { return p.reconcile(conte
 
 // Quick sets the rescan interval and removes all other delays.
 func (p *Publisher) Quick(rescan time.Duration) {
-	p.times.rescan, p.times.quiet, p.times.settle = rescan, 0, 0
+	p.times.rescan = rescan
+	p.times.quiet = 0
+	p.times.settle = 0
 	p.times.restore, p.times.maxRestore = time.Nanosecond, time.Nanosecond
 }

@@ -60,7 +60,8 @@ func Find(files []File, current string) Choice {
 			c.Fault = err
 			return c
 		case f.Path == current:
-			c.Path, c.Fault = f.Path, fmt.Errorf("%w: %w", ErrBroken, err)
+			c.Path = f.Path
+			c.Fault = fmt.Errorf("%w: %w", ErrBroken, err)
 			return c
 		default:
 			c.Skipped = append(c.Skipped, err)

@@ -36,7 +36,8 @@ const flannel = `{
 func TestRender(t *testing.T) {
 	o := options()
 	o.PrimaryConf = "/etc/cni/net.d/10-flannel.conflist"
-	o.StateDir, o.BinDir = netconf.DefaultStateDir, "/opt/cni/bin"
+	o.StateDir = netconf.DefaultStateDir
+	o.BinDir = "/opt/cni/bin"
 	got, err := conflist.Render(o, []byte(flannel))
 	if err != nil {
 		t.Fatal(err)

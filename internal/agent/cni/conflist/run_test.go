@@ -126,7 +126,8 @@ func (n *node) readers(number int) (stop func()) {
 // disturb changes the primary's file in one of the ways that a pod network's agent might.
 func (n *node) disturb(i int) {
 	n.Helper()
-	path, text := n.at("10-a.conflist"), fmt.Sprintf(`{"cniVersion":"0.3.1","name":"a","plugins":[{"type":"pa","n":%d,"x":"%s"}]}`, i, strings.Repeat("x", rand.IntN(5000)))
+	path := n.at("10-a.conflist")
+	text := fmt.Sprintf(`{"cniVersion":"0.3.1","name":"a","plugins":[{"type":"pa","n":%d,"x":"%s"}]}`, i, strings.Repeat("x", rand.IntN(5000)))
 	switch i % 6 {
 	case 0:
 		n.must(os.WriteFile(path, []byte(text[:len(text)/2]), 0o644))

@@ -78,7 +78,8 @@ func (u *uninstall) copies() map[string]conflist.Published {
 
 // handBack appends own's appended plugins to the primary network's file.
 func (u *uninstall) handBack(own conflist.Published) error {
-	from, plugins := own.PrimaryConf, strings.Join(own.Appended(), ", ")
+	from := own.PrimaryConf
+	plugins := strings.Join(own.Appended(), ", ")
 	data, err := regular.Read(from, maxFile)
 	primary := conflist.Find([]conflist.File{{Path: from, Data: data, Err: err}}, "").Primary
 	if primary == nil || filepath.Dir(from) != filepath.Clean(u.ConfDir) {

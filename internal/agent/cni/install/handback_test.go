@@ -70,7 +70,8 @@ func TestRemovalKeepsAppendedPlugins(t *testing.T) {
 		},
 		"primary in a .conf": {
 			func(h *host) {
-				single, path := []byte(`{"cniVersion":"0.4.0","name":"defnet","type":"pa"}`), h.ConfDir+"/10-pa.conf"
+				single := []byte(`{"cniVersion":"0.4.0","name":"defnet","type":"pa"}`)
+				path := h.ConfDir + "/10-pa.conf"
 				b, err := conflist.Render(conflist.Options{PrimaryConf: path, AgentSocket: h.AgentSocket, StateDir: h.StateDir, BinDir: h.BinDir}, single)
 				must(h.T, err)
 				must(h.T, os.Remove(path+"list"))

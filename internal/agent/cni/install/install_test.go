@@ -152,7 +152,10 @@ func traced(t *testing.T, verb, dir string, c ptrace.Command) ptrace.Outcome {
 	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
 	must(t, err)
 	defer null.Close()
-	c.Path, c.Args, c.Dir, c.Files = os.Args[0], []string{"install"}, dir, []*os.File{null, null, null}
+	c.Path = os.Args[0]
+	c.Args = []string{"install"}
+	c.Dir = dir
+	c.Files = []*os.File{null, null, null}
 	c.Env = []string{helperEnv + "=" + verb + " " + dir, "GOMAXPROCS=1"}
 	out, err := ptrace.Run(t.Context(), c)
 	must(t, err)

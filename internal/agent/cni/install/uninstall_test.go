@@ -353,7 +353,8 @@ func TestUninstallWithWrongPaths(t *testing.T) {
 				return
 			}
 			// Paths are compared after cleaning.
-			h.StateDir, h.AgentSocket = h.StateDir+"/", h.dir+"/./agent.sock"
+			h.StateDir = h.StateDir + "/"
+			h.AgentSocket = h.dir + "/./agent.sock"
 			if _, ok := errors.AsType[*install.InUseError](h.uninstall(false)); !ok {
 				t.Error("not refused for the pod")
 			}

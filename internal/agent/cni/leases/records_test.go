@@ -76,7 +76,8 @@ func TestStaticAddressGetsTokenFromItsRecord(t *testing.T) {
 	if err != nil || len(uses) != 1 || !uses[0].Unleased || uses[0].Result.Addresses[0].Address.String() != "10.9.0.5/16" {
 		t.Fatalf("got %+v, %v; want 10.9.0.5/16 without a lease", uses, err)
 	}
-	holder, addr := lease.Holder{Record: uses[0].Record, Token: uses[0].Request.Tokens[0]}, uses[0].Result.Addresses[0].Address.Addr()
+	holder := lease.Holder{Record: uses[0].Record, Token: uses[0].Request.Tokens[0]}
+	addr := uses[0].Result.Addresses[0].Address.Addr()
 	for boot, want := range map[string]ipam.TokenState{r.Boot: ipam.TokenLive, "next": ipam.TokenAbsent} {
 		if got, err := (Records{StateDir: r.StateDir, Boot: boot}).Check(holder, addr); got != want || err != nil {
 			t.Errorf("in boot %q: got %v, %v; want %v", boot, got, err, want)

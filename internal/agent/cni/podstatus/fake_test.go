@@ -80,7 +80,9 @@ func (c *cluster) Annotate(ctx context.Context, ref planner.PodRef, _ string, va
 	c.mu.Lock()
 	c.asked++
 	_, cached := c.cache[ref.Name]
-	old, slow, before := c.cache[ref.Name].annotation, c.slow, c.before
+	old := c.cache[ref.Name].annotation
+	slow := c.slow
+	before := c.before
 	c.now++
 	c.most = max(c.most, c.now)
 	c.mu.Unlock()

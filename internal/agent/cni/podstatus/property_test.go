@@ -100,7 +100,8 @@ func (m *model) step() {
 		}
 	case 10: // the pod is deleted
 		m.remove(name)
-		m.others[name], m.blind[name] = nil, true
+		m.others[name] = nil
+		m.blind[name] = true
 	case 11: // another writer adds an entry, as it should
 		m.otherAdds(name)
 	case 12: // another writer drops all that is not its own
@@ -161,7 +162,9 @@ func (m *model) fail() {
 	kind := rapid.IntRange(0, 4).Draw(m.rt, "failure")
 	slow := time.Duration(rapid.SampledFrom([]int{0, 100, 3000, 20_000}).Draw(m.rt, "slow")) * time.Millisecond
 	m.switchTo(func() {
-		m.fault, m.lands, m.slow = nil, kind == 2, slow
+		m.fault = nil
+		m.lands = kind == 2
+		m.slow = slow
 		switch kind {
 		case 1, 2:
 			m.fault = func(string) error {

@@ -58,7 +58,8 @@ func (q *queue) add(uid string, urgent bool) {
 		it = &item{since: time.Now()}
 		q.items[uid] = it
 	}
-	it.dirty, it.urgent = true, it.urgent || urgent
+	it.dirty = true
+	it.urgent = it.urgent || urgent
 	q.mu.Unlock()
 	q.work.Add(uid)
 }

@@ -92,7 +92,8 @@ func (l *loop) update(key journal.Key, file *os.File, st journal.State, before s
 		e.watch.adding = !now.Body.Plugged // a record rewritten by hot-plug has no ADD to time
 		l.records[key] = e
 	}
-	e.stamp, e.view = before, now
+	e.stamp = before
+	e.view = now
 	fresh := st.Phases[e.phases:]
 	e.lines, e.phases = len(st.Intents)+len(st.Phases), len(st.Phases)
 	l.lap(e, fresh)

@@ -81,9 +81,11 @@ func (st *stopwatch) lap(s *Sandbox, p journal.Phase) []Timing {
 		}
 		if run.started && p.Plugin != run.plugin {
 			out = st.stop(s, p.Item, p.Time, false)
-			st.running[p.Item], run.since = run, p.Time
+			st.running[p.Item] = run
+			run.since = p.Time
 		}
-		run.plugin, run.started = p.Plugin, true
+		run.plugin = p.Plugin
+		run.started = true
 	case journal.Done, journal.Undone:
 		out = st.stop(s, p.Item, p.Time, false)
 	case journal.Displacing: // route changes count toward the attachment
@@ -110,8 +112,10 @@ func (st *stopwatch) lapCall(s *Sandbox, p journal.Phase) []Timing {
 		out = []Timing{st.call(VerbDel, st.last, true)}
 	}
 	clear(st.running)
-	st.adding, st.waited = false, waited(p)
-	st.deleted, st.begun = bytes.Equal(p.Result, record.UndoPhase(true).Result), p.Time
+	st.adding = false
+	st.waited = waited(p)
+	st.deleted = bytes.Equal(p.Result, record.UndoPhase(true).Result)
+	st.begun = p.Time
 	return out
 }
 

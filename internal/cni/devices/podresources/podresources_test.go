@@ -523,7 +523,8 @@ func FuzzGiven(f *testing.F) {
 // With a separate DevicePluginDir, the socket and the checkpoint are both used. Registered
 // resources are reported even if the pod has none of their devices.
 func TestDevicePluginDir(t *testing.T) {
-	k, dir := newKubelet(t), t.TempDir()
+	k := newKubelet(t)
+	dir := t.TempDir()
 	k.pod("web", "ex.com/vf a")
 	checkpoint := `{"Data":{"PodDeviceEntries":[{"PodUID":"u1","ResourceName":"ex.com/vf","DeviceIDs":["init"]}],"RegisteredDevices":{"ex.com/other":["x"]}}}`
 	if err := os.WriteFile(filepath.Join(dir, "kubelet_internal_checkpoint"), []byte(checkpoint), 0o600); err != nil {

@@ -26,7 +26,8 @@ type span struct {
 
 // lazyList reads the top-level object n. If it is a list, items supplies its contents.
 func (p *parser) lazyList(n *yaml.Node, items iter.Seq[*yaml.Node]) {
-	p.items, p.objects = items, 0
+	p.items = items
+	p.objects = 0
 	p.object(n, "", 0)
 	p.items = nil
 }
@@ -106,14 +107,17 @@ func splitList(doc []byte) (header []byte, items []span) {
 		depth, blank, dash := classify(line)
 		switch {
 		case depth == 0 && string(bytes.TrimSpace(line)) == "items:":
-			inItems, header = true, append(header, "items: []\n"...)
+			inItems = true
+			header = append(header, "items: []\n"...)
 		case inItems && dash && (items == nil || depth == indent):
-			indent, items = depth, append(items, span{line, number})
+			indent = depth
+			items = append(items, span{line, number})
 		case inItems && items != nil && (blank || depth > indent):
 			last := &items[len(items)-1]
 			last.text = last.text[:len(last.text)+len(line)]
 		default:
-			inItems, header = inItems && blank, append(header, line...)
+			inItems = inItems && blank
+			header = append(header, line...)
 		}
 	}
 	return header, items
@@ -123,6 +127,7 @@ func splitList(doc []byte) (header []byte, items []span) {
 // starts a sequence item.
 func classify(line []byte) (indent int, blank, dash bool) {
 	text := bytes.TrimLeft(line, " ")
-	indent, text = len(line)-len(text), bytes.TrimRight(text, " \t\r\n")
+	indent = len(line) - len(text)
+	text = bytes.TrimRight(text, " \t\r\n")
 	return indent, len(text) == 0 || text[0] == '#', string(text) == "-" || bytes.HasPrefix(text, []byte("- "))
 }

@@ -350,7 +350,8 @@ func TestSlowReader(t *testing.T) {
 		}
 		return echo(ctx, req)
 	}, func(s *Server) { s.drain = time.Second })
-	req, c := request("big"), r.conn()
+	req := request("big")
+	c := r.conn()
 	if err := protocol.Write(c, protocol.Request{Version: 1, Verb: protocol.VerbPlan, Plan: &req}); err != nil {
 		t.Fatal(err)
 	}
@@ -405,7 +406,8 @@ func TestManyConnections(t *testing.T) {
 	for i := range all {
 		// Raw connections keep hundreds of clients cheap.
 		id := fmt.Sprint(i)
-		req, c := request(id), r.conn()
+		req := request(id)
+		c := r.conn()
 		_ = c.SetDeadline(time.Now().Add(long))
 		wg.Go(func() {
 			defer c.Close()

@@ -116,7 +116,8 @@ func (k *groupKiller) members(holders map[int]uint64) (map[int]uint64, error) {
 		return nil, err
 	}
 
-	found, confirmed := map[int]proc.Stat{}, map[int]bool{}
+	found := map[int]proc.Stat{}
+	confirmed := map[int]bool{}
 	for _, pid := range pids {
 		s, err := proc.ReadStat(pid)
 		leaderStart, wanted := k.groups[s.Group]

@@ -35,7 +35,8 @@ func TestLauncherKeepsWhatItsGuestUses(t *testing.T) {
 		{"old@a" + vf, "new@a" + vf + " extra@b", "attach [extra@b] detach []"},
 		{"old@a" + vf, "new@b" + vf, "which the running VM keeps for network old"},
 	} {
-		s, p := &record.Sandbox{}, &plan.Plan{Attachments: attachments(c.asks)}
+		s := &record.Sandbox{}
+		p := &plan.Plan{Attachments: attachments(c.asks)}
 		for _, a := range attachments(c.has) {
 			s.Attachments = append(s.Attachments, record.Attachment{Attachment: a, Attempted: true, Done: true})
 		}

@@ -72,7 +72,8 @@ func (h *fakeHandover) seen() []string {
 func (h *fakeHandover) Attach(ctx context.Context, s handover.Sandbox) ([]handover.AttachedLink, error) {
 	h.mu.Lock()
 	h.deadline, _ = ctx.Deadline()
-	block, err := h.blocks[s.ID], h.errs[s.ID]
+	block := h.blocks[s.ID]
+	err := h.errs[s.ID]
 	h.mu.Unlock()
 	if block != nil {
 		if h.inside != nil {
@@ -329,7 +330,9 @@ func TestLate(t *testing.T) {
 	r := newRig(t, func(cfg *nri.Config) { cfg.Limit = 50 * time.Millisecond })
 	rt, _ := r.runtime()
 	slow, stops := make(chan struct{}), make(chan struct{})
-	r.handover.blocks["slow"], r.handover.blocks["stops"], r.handover.inside = slow, stops, make(chan string)
+	r.handover.blocks["slow"] = slow
+	r.handover.blocks["stops"] = stops
+	r.handover.inside = make(chan string)
 	for _, id := range []string{"slow", "stops"} {
 		if err := rt.RunPodSandbox(t.Context(), &api.RunPodSandboxRequest{Pod: pod(id, "/run/netns/a")}); err != nil {
 			t.Error(err)
@@ -415,7 +418,10 @@ func TestSandboxStopsDuringSynchronize(t *testing.T) {
 	r := newRig(t)
 	freed := func() error { return fmt.Errorf("claim ns/c is being unprepared: %w", device.ErrFreed) }
 	gone := errors.New("network namespace: no such file")
-	r.handover.errs["freed"], r.handover.errs["ended"], r.handover.errs["ends"], r.handover.errs["old"] = freed(), gone, gone, gone
+	r.handover.errs["freed"] = freed()
+	r.handover.errs["ended"] = gone
+	r.handover.errs["ends"] = gone
+	r.handover.errs["old"] = gone
 	ends, first := make(chan struct{}), make(chan struct{})
 	r.handover.blocks["ends"], r.handover.blocks["first"] = ends, first
 	r.handover.inside = make(chan string, len(r.handover.blocks))
@@ -485,7 +491,8 @@ func TestNodes(t *testing.T) {
 			t.Errorf("%s is given: %v", path, err)
 		}
 	}
-	r.handover.nodes, r.handover.noNode = nil, errors.New("not known yet")
+	r.handover.nodes = nil
+	r.handover.noNode = errors.New("not known yet")
 	if _, err := create(); err == nil || !strings.Contains(err.Error(), "not known yet") {
 		t.Errorf("error is %v", err)
 	}
@@ -571,7 +578,8 @@ func TestEndDuringHook(t *testing.T) {
 	r := newRig(t)
 	rt, _ := r.runtime()
 	block := make(chan struct{})
-	r.handover.blocks["s1"], r.handover.inside = block, make(chan string)
+	r.handover.blocks["s1"] = block
+	r.handover.inside = make(chan string)
 	answer := make(chan error)
 	go func() {
 		answer <- rt.RunPodSandbox(t.Context(), &api.RunPodSandboxRequest{Pod: pod("s1", "/run/netns/a")})

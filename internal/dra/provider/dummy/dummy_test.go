@@ -252,7 +252,8 @@ func TestCrash(t *testing.T) {
 						t.Fatalf("no crash: %v", err)
 					}
 				}
-				h.crash, h.crashed = "", false
+				h.crash = ""
+				h.crashed = false
 				want := "bridge:br0"
 				if then == "setup" {
 					want += " dummy:dummy1"
@@ -299,7 +300,8 @@ func TestCheck(t *testing.T) {
 }
 
 func TestMatches(t *testing.T) {
-	d, x := Device{IfName: "dummy10"}, []string{"x"}
+	d := Device{IfName: "dummy10"}
+	x := []string{"x"}
 	tests := []struct {
 		name   string
 		filter *v2alpha1.DeviceFilter

@@ -18,7 +18,8 @@ import (
 // A link is created, moved, destroyed with its namespace, recreated and freed on the fake kernel.
 func TestFakeKernelLifecycle(t *testing.T) {
 	m := kerneltest.NewHost()
-	host, pod := kernel.Namespace{}, m.AddNamespace("/run/netns/a")
+	host := kernel.Namespace{}
+	pod := m.AddNamespace("/run/netns/a")
 	m.AddLink(host, kernel.Link{Name: "br0", Kind: "bridge"})
 	before := m.Snapshot()
 	r := New(Config{Spec: v2alpha1.DummyConfig{Enabled: true, Count: 3}, Kernel: m, Log: slog.New(slog.DiscardHandler)})

@@ -121,14 +121,18 @@ func (h *host) Restore(_ kernel.Namespace, index int, want kernel.LinkState) (li
 		if err != nil {
 			return err
 		}
-		l.AltNames, l.MAC, l.MTU, l.Up = want.AltNames, want.MAC, want.MTU, want.Up
+		l.AltNames = want.AltNames
+		l.MAC = want.MAC
+		l.MTU = want.MTU
+		l.Up = want.Up
 		if want.Flags != nil {
 			l.Flags = *want.Flags
 		}
 		if l.Name != want.Name && h.taken(want.Name) {
 			return &kernel.ClashError{Name: want.Name}
 		}
-		l.Name, link = want.Name, *l
+		l.Name = want.Name
+		link = *l
 		link.Name = want.Name
 		return nil
 	})

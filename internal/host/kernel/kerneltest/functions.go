@@ -116,7 +116,8 @@ func (h *Host) numVFs(pf *function) int {
 // sysfsView returns a function as sysfs would show it.
 func (h *Host) sysfsView(f *function) pci.Function {
 	s := f.Function
-	s.NumVFs, s.Netdevs = h.numVFs(f), nil
+	s.NumVFs = h.numVFs(f)
+	s.Netdevs = nil
 	if h.rdmaNamespace(f) != h.host() {
 		s.RDMA = ""
 	}
@@ -281,7 +282,8 @@ func (h *Host) SetVF(pf pci.Addr, vf int, change kernel.VFChange) error {
 
 	f.vf = change.Apply(f.vf)
 	if change.MAC != nil {
-		f.vf.MAC, f.adminMAC = slices.Clone(change.MAC), nil
+		f.vf.MAC = slices.Clone(change.MAC)
+		f.adminMAC = nil
 		if strings.Trim(change.MAC.String(), "0:") != "" {
 			f.adminMAC = slices.Clone(change.MAC)
 		}

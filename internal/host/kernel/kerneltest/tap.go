@@ -24,7 +24,8 @@ func Tap(t testing.TB, n *kernel.Netns, name string) *os.File {
 		t.Skipf("cannot use /dev/net/tun: %v", err)
 	}
 
-	fd, opened := -1, make(chan error)
+	fd := -1
+	opened := make(chan error)
 	go func() {
 		runtime.LockOSThread()
 		original, err := os.Open("/proc/thread-self/ns/net")
@@ -57,6 +58,7 @@ func Tap(t testing.TB, n *kernel.Netns, name string) *os.File {
 
 // ARP returns a broadcast frame in which mac announces addr.
 func ARP(mac [6]byte, addr netip.Addr) []byte {
-	broadcast, header := slices.Repeat([]byte{0xff}, 6), []byte{8, 6, 0, 1, 8, 0, 6, 4, 0, 1}
+	broadcast := slices.Repeat([]byte{0xff}, 6)
+	header := []byte{8, 6, 0, 1, 8, 0, 6, 4, 0, 1}
 	return slices.Concat(broadcast, mac[:], header, mac[:], addr.AsSlice(), make([]byte, 6), addr.AsSlice())
 }

@@ -217,9 +217,11 @@ func (w world) naive() (nodes, configs map[string]string) {
 			case !free && w.owners[n] == c.Name && nodes[n] == "unselected":
 				nodes[n] = "frozen " + c.Name
 			case free && wrong: // it takes the node from any previous owner
-				nodes[n], occupied[n] = "frozen "+c.Name, true
+				nodes[n] = "frozen " + c.Name
+				occupied[n] = true
 			case free:
-				nodes[n], occupied[n] = "governed "+c.Name, true
+				nodes[n] = "governed " + c.Name
+				occupied[n] = true
 			}
 		}
 	}

@@ -69,7 +69,8 @@ func (t *Table) Node(name string) Decision {
 	if n == nil {
 		return d
 	}
-	d.Exists, d.Owner = n.exists, n.owner
+	d.Exists = n.exists
+	d.Owner = n.owner
 	selecting := t.selecting(n)
 	if len(selecting) > 0 {
 		d.Selecting = make([]Verdict, 0, len(selecting))

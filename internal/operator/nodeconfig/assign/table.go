@@ -94,7 +94,8 @@ func (t *Table) node(name string) *node {
 // SetNode adds or updates a node. The table keeps the label map without modifying it.
 func (t *Table) SetNode(name string, set map[string]string) {
 	n := t.node(name)
-	n.exists, n.labels = true, set
+	n.exists = true
+	n.labels = set
 	t.touchNode(n)
 	t.reselect(n)
 }
@@ -102,7 +103,8 @@ func (t *Table) SetNode(name string, set map[string]string) {
 // DeleteNode removes a node.
 func (t *Table) DeleteNode(name string) {
 	if n := t.nodes[name]; n != nil {
-		n.exists, n.labels = false, nil
+		n.exists = false
+		n.labels = nil
 		t.touchNode(n)
 		t.reselect(n)
 		t.drop(n)
@@ -286,7 +288,8 @@ func (t *Table) updateConflicts() {
 		if c.conflicting == (with != nil) && c.with == with {
 			continue
 		}
-		c.conflicting, c.with = with != nil, with
+		c.conflicting = with != nil
+		c.with = with
 		t.mark(c)
 		t.touch(c)
 	}
