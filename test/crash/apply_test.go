@@ -92,7 +92,7 @@ func (p *plug) holds() []string {
 	all := []string{container + "-eth0-pa"}
 	for element := range strings.SplitSeq(p.asked, ",") {
 		if name, ifName, ok := strings.Cut(element, "@"); ok && element != p.fails {
-			all = append(all, container+"-"+ifName+"-"+map[string]string{"neta": "pb", "netb": "pc"}[name])
+			all = append(all, container+"-"+ifName+"-"+map[string]string{"neta": netaPlugin, "netb": netbPlugin}[name])
 		}
 	}
 	slices.Sort(all)
@@ -189,29 +189,29 @@ func applyScenarios() []scenario {
 	attach, detach, exchange := plugged(one, two, nil), plugged(two, one, nil), plugged(one, other, nil)
 	broken := func(t *testing.T, tl tools) *fixture {
 		t.Helper()
-		f := plugged(one, two, map[string]map[string]any{"pc": {"fail": map[string]any{"ADD": map[string]any{"code": 11, "msg": "no"}}}})(t, tl)
+		f := plugged(one, two, map[string]map[string]any{netbPlugin: {"fail": map[string]any{"ADD": map[string]any{"code": 11, "msg": "no"}}}})(t, tl)
 		f.plug.fails = "netb@b"
 		return f
 	}
 	asleep := func(before, after, command string) func(t *testing.T, tl tools) *fixture {
-		return plugged(before, after, map[string]map[string]any{"pc": {
+		return plugged(before, after, map[string]map[string]any{netbPlugin: {
 			"sleep": map[string]any{command: "1m"}, "child": map[string]any{command: "1m"},
 		}})
 	}
 	lost := []string{"ADD", gone}
 	return []scenario{
-		{name: "attach then apply", setup: attach, before: change, kill: applied, after: []string{applied, "CHECK", "DEL"}, every: 5},
-		{name: "attach then DEL", setup: attach, before: change, kill: applied, after: []string{"DEL"}, every: 7},
-		{name: "attach then GC", setup: attach, before: change, kill: applied, after: []string{"GC"}, every: 20},
-		{name: "detach then apply", setup: detach, before: change, kill: applied, after: []string{applied, "CHECK", "DEL"}, every: 7},
-		{name: "detach then DEL", setup: detach, before: change, kill: applied, after: []string{"DEL"}, every: 10},
-		{name: "exchange then apply", setup: exchange, before: change, kill: applied, after: []string{applied, "CHECK", "DEL"}, every: 8},
-		{name: "exchange then DEL", setup: exchange, before: change, kill: applied, after: []string{"DEL"}, every: 14},
-		{name: "broken then apply", setup: broken, before: change, kill: applied, after: []string{applied, "DEL"}, every: 9, from: secondHalf},
-		{name: "asleep then apply", setup: asleep(one, two, "ADD"), before: change, kill: applied, after: []string{applied, "DEL"}, every: 2, from: lastClone, stall: stall},
-		{name: "asleep then DEL", setup: asleep(one, two, "ADD"), before: change, kill: applied, after: []string{"DEL"}, every: 2, from: lastClone, stall: stall},
-		{name: "orphan then undo", setup: plugged(two, two, nil), before: lost, kill: undone, after: []string{undone}, every: 7},
-		{name: "orphan then DEL", setup: plugged(two, two, nil), before: lost, kill: undone, after: []string{"DEL"}, every: 8},
+		{name: "attach then apply", setup: attach, before: change, kill: applied, after: []string{applied, "CHECK", "DEL"}, killEvery: 5},
+		{name: "attach then DEL", setup: attach, before: change, kill: applied, after: []string{"DEL"}, killEvery: 7},
+		{name: "attach then GC", setup: attach, before: change, kill: applied, after: []string{"GC"}, killEvery: 20},
+		{name: "detach then apply", setup: detach, before: change, kill: applied, after: []string{applied, "CHECK", "DEL"}, killEvery: 7},
+		{name: "detach then DEL", setup: detach, before: change, kill: applied, after: []string{"DEL"}, killEvery: 10},
+		{name: "exchange then apply", setup: exchange, before: change, kill: applied, after: []string{applied, "CHECK", "DEL"}, killEvery: 8},
+		{name: "exchange then DEL", setup: exchange, before: change, kill: applied, after: []string{"DEL"}, killEvery: 14},
+		{name: "broken then apply", setup: broken, before: change, kill: applied, after: []string{applied, "DEL"}, killEvery: 9, from: secondHalf},
+		{name: "asleep then apply", setup: asleep(one, two, "ADD"), before: change, kill: applied, after: []string{applied, "DEL"}, killEvery: 2, from: lastClone, stall: stall},
+		{name: "asleep then DEL", setup: asleep(one, two, "ADD"), before: change, kill: applied, after: []string{"DEL"}, killEvery: 2, from: lastClone, stall: stall},
+		{name: "orphan then undo", setup: plugged(two, two, nil), before: lost, kill: undone, after: []string{undone}, killEvery: 7},
+		{name: "orphan then DEL", setup: plugged(two, two, nil), before: lost, kill: undone, after: []string{"DEL"}, killEvery: 8},
 	}
 }
 

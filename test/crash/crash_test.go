@@ -19,8 +19,8 @@ import (
 	"github.com/weftnet/weft/test/crash/ptrace"
 )
 
-// minKillPoints is the number of kill points that a full run must reach.
-const minKillPoints = 500
+// minKills is the number of kill points that a full run of a test must reach.
+type minKills int64
 
 // A kill point starts 10 to 30 processes, so the default run takes only every spread-th point of each
 // scenario.
@@ -41,14 +41,14 @@ const freshEvery = 4
 
 // scenario kills one weft-cni command at a series of system calls.
 type scenario struct {
-	name   string
-	setup  func(t *testing.T, tl tools) *fixture
-	before []string                      // steps that complete first
-	kill   string                        // the command to kill
-	after  []string                      // steps that must clean up everything
-	every  int                           // distance between kill points
-	from   func(calls []ptrace.Call) int // the first call, nil = 1
-	to     func(calls []ptrace.Call) int // the last call, nil = all
+	name      string
+	setup     func(t *testing.T, tl tools) *fixture
+	before    []string                      // steps that complete first
+	kill      string                        // the command to kill
+	after     []string                      // steps that must clean up everything
+	killEvery int                           // system calls between kill points
+	from      func(calls []ptrace.Call) int // the first call, nil = 1
+	to        func(calls []ptrace.Call) int // the last call, nil = all
 	// stall is set for a command that hangs. It is killed after this long without a system call.
 	stall time.Duration
 }
@@ -79,53 +79,53 @@ func scenarios() []scenario {
 		return recording(t, tl, nil)
 	}
 	all := []scenario{
-		{name: "ADD then DEL", setup: healthy, kill: "ADD", after: []string{"DEL"}, every: 1},
-		{name: "ADD then GC", setup: healthy, kill: "ADD", after: []string{"GC"}, every: 6},
-		{name: "ADD then ADD and DEL", setup: healthy, kill: "ADD", after: []string{"ADD", "DEL"}, every: 4},
-		{name: "ADD that undoes then DEL", setup: failing, kill: "ADD", after: []string{"DEL"}, every: 4, from: secondHalf},
-		{name: "ADD over an old one then DEL", setup: healthy, before: []string{"ADD", newNetns}, kill: "ADD", after: []string{"DEL"}, every: 8},
-		{name: "repeated ADD then DEL", setup: healthy, before: []string{"ADD"}, kill: "ADD", after: []string{"DEL"}, every: 4},
-		{name: "DEL then DEL", setup: healthy, before: []string{"ADD"}, kill: "DEL", after: []string{"DEL"}, every: 2},
-		{name: "DEL then GC", setup: healthy, before: []string{"ADD"}, kill: "DEL", after: []string{"GC"}, every: 6},
-		{name: "DEL then ADD and DEL", setup: healthy, before: []string{"ADD"}, kill: "DEL", after: []string{"ADD", "DEL"}, every: 6},
-		{name: "DEL that takes over then DEL", setup: healthy, before: []string{byMultus}, kill: "DEL", after: []string{"DEL"}, every: 3},
-		{name: "GC that takes over then GC", setup: healthy, before: []string{byMultus}, kill: "GC", after: []string{"GC"}, every: 8},
-		{name: "GC that takes over then DEL", setup: healthy, before: []string{byMultus}, kill: "GC", after: []string{"DEL"}, every: 8},
-		{name: "GC then GC", setup: healthy, before: []string{"ADD"}, kill: "GC", after: []string{"GC"}, every: 8},
-		{name: "GC then DEL", setup: healthy, before: []string{"ADD"}, kill: "GC", after: []string{"DEL"}, every: 8},
+		{name: "ADD then DEL", setup: healthy, kill: "ADD", after: []string{"DEL"}, killEvery: 1},
+		{name: "ADD then GC", setup: healthy, kill: "ADD", after: []string{"GC"}, killEvery: 6},
+		{name: "ADD then ADD and DEL", setup: healthy, kill: "ADD", after: []string{"ADD", "DEL"}, killEvery: 4},
+		{name: "ADD that undoes then DEL", setup: failing, kill: "ADD", after: []string{"DEL"}, killEvery: 4, from: secondHalf},
+		{name: "ADD over an old one then DEL", setup: healthy, before: []string{"ADD", newNetns}, kill: "ADD", after: []string{"DEL"}, killEvery: 8},
+		{name: "repeated ADD then DEL", setup: healthy, before: []string{"ADD"}, kill: "ADD", after: []string{"DEL"}, killEvery: 4},
+		{name: "DEL then DEL", setup: healthy, before: []string{"ADD"}, kill: "DEL", after: []string{"DEL"}, killEvery: 2},
+		{name: "DEL then GC", setup: healthy, before: []string{"ADD"}, kill: "DEL", after: []string{"GC"}, killEvery: 6},
+		{name: "DEL then ADD and DEL", setup: healthy, before: []string{"ADD"}, kill: "DEL", after: []string{"ADD", "DEL"}, killEvery: 6},
+		{name: "DEL that takes over then DEL", setup: healthy, before: []string{byMultus}, kill: "DEL", after: []string{"DEL"}, killEvery: 3},
+		{name: "GC that takes over then GC", setup: healthy, before: []string{byMultus}, kill: "GC", after: []string{"GC"}, killEvery: 8},
+		{name: "GC that takes over then DEL", setup: healthy, before: []string{byMultus}, kill: "GC", after: []string{"DEL"}, killEvery: 8},
+		{name: "GC then GC", setup: healthy, before: []string{"ADD"}, kill: "GC", after: []string{"GC"}, killEvery: 8},
+		{name: "GC then DEL", setup: healthy, before: []string{"ADD"}, kill: "GC", after: []string{"DEL"}, killEvery: 8},
 	}
 	all = append(all, scenario{
-		name: "DEL after a killed ADD then DEL", kill: "DEL", before: []string{killedADD}, after: []string{"DEL"}, every: 4,
+		name: "DEL after a killed ADD then DEL", kill: "DEL", before: []string{killedADD}, after: []string{"DEL"}, killEvery: 4,
 		setup: func(t *testing.T, tl tools) *fixture {
 			t.Helper()
-			return recording(t, tl, map[string]map[string]any{"pb": {"sleep": map[string]any{"ADD": "1m"}}})
+			return recording(t, tl, map[string]map[string]any{netaPlugin: {"sleep": map[string]any{"ADD": "1m"}}})
 		},
 	}, scenario{
-		name: "DEL while pb sleeps then DEL", kill: "DEL", before: []string{"ADD"}, after: []string{"DEL"}, every: 1,
+		name: "DEL while pb sleeps then DEL", kill: "DEL", before: []string{"ADD"}, after: []string{"DEL"}, killEvery: 1,
 		setup: func(t *testing.T, tl tools) *fixture {
 			t.Helper()
-			return recording(t, tl, map[string]map[string]any{"pb": {"sleep": map[string]any{"DEL": "1s"}}})
+			return recording(t, tl, map[string]map[string]any{netaPlugin: {"sleep": map[string]any{"DEL": "1s"}}})
 		},
 		from: lastClone, stall: stall,
 	}, scenario{
-		name: "GC while pb sleeps then DEL", kill: "GC", before: []string{"ADD"}, after: []string{"DEL"}, every: 4,
+		name: "GC while pb sleeps then DEL", kill: "GC", before: []string{"ADD"}, after: []string{"DEL"}, killEvery: 4,
 		setup: func(t *testing.T, tl tools) *fixture {
 			t.Helper()
-			return recording(t, tl, map[string]map[string]any{"pb": {"sleep": map[string]any{"GC": "1m"}}})
+			return recording(t, tl, map[string]map[string]any{netaPlugin: {"sleep": map[string]any{"GC": "1m"}}})
 		},
 		from: lastClone, stall: stall,
 	})
-	for _, kind := range []string{"pa", "pb", "pc"} {
+	for _, kind := range []string{primaryPlugin, netaPlugin, netbPlugin} {
 		asleep := func(t *testing.T, tl tools) *fixture {
 			t.Helper()
 			return recording(t, tl, map[string]map[string]any{kind: {
-				"sleep": map[string]any{"ADD": "1m"}, "child": map[string]any{"ADD": "1m"}, "session": kind == "pb",
+				"sleep": map[string]any{"ADD": "1m"}, "child": map[string]any{"ADD": "1m"}, "session": kind == netaPlugin,
 			}})
 		}
 		for i, after := range []string{"DEL", "GC"} {
 			all = append(all, scenario{
 				name: "ADD while " + kind + " sleeps then " + after, setup: asleep, kill: "ADD",
-				after: []string{after}, every: 1 + i, from: lastClone, stall: stall,
+				after: []string{after}, killEvery: 1 + i, from: lastClone, stall: stall,
 			})
 		}
 	}
@@ -136,7 +136,7 @@ func scenarios() []scenario {
 func failing(t *testing.T, tl tools) *fixture {
 	t.Helper()
 	f := recording(t, tl, map[string]map[string]any{
-		"pc": {"fail": map[string]any{"ADD": map[string]any{"code": 11, "msg": "no"}}},
+		netbPlugin: {"fail": map[string]any{"ADD": map[string]any{"code": 11, "msg": "no"}}},
 	})
 	f.failing = true
 	return f
@@ -156,7 +156,7 @@ func lastClone(calls []ptrace.Call) int {
 }
 
 func TestCrash(t *testing.T) {
-	runScenarios(t, newTools(t), scenarios(), minKillPoints)
+	runScenarios(t, newTools(t), scenarios(), minKills(500))
 }
 
 // newTools builds the tools, and skips where they cannot be traced.
@@ -165,7 +165,7 @@ func newTools(t *testing.T) tools {
 	weft := binaries.Weft(t, "weft-cni", "weft-planner")
 	tl := tools{
 		weft: filepath.Join(weft, "weft-cni"),
-		path: weft + ":" + binaries.Delegate(t, "pa", "pb", "pc"),
+		path: weft + ":" + binaries.Delegate(t, primaryPlugin, netaPlugin, netbPlugin),
 	}
 	needPtrace(t, tl)
 	return tl
@@ -185,14 +185,14 @@ func needPtrace(t *testing.T, tl tools) {
 }
 
 // runScenarios runs the scenarios and checks the total number of kills.
-func runScenarios(t *testing.T, tl tools, all []scenario, least int64) {
+func runScenarios(t *testing.T, tl tools, all []scenario, least minKills) {
 	t.Helper()
 	var killed atomic.Int64
 	for i, sc := range all {
 		t.Run(sc.name, func(t *testing.T) { sc.run(t, tl, i, &killed) })
 	}
 	t.Logf("%d kill points", killed.Load())
-	if least /= int64(stride()); !selected() && killed.Load() < least {
+	if least /= minKills(stride()); !selected() && killed.Load() < int64(least) {
 		t.Errorf("%d kill points, want at least %d", killed.Load(), least)
 	}
 }
@@ -212,7 +212,7 @@ func (sc scenario) run(t *testing.T, tl tools, shift int, killed *atomic.Int64) 
 	calls := whole.Calls
 	f.complete(t, "DEL") // also kills a sleeping delegate
 	first := 1
-	step := sc.every
+	step := sc.killEvery
 	if sc.from != nil {
 		first = sc.from(calls)
 	}

@@ -18,11 +18,11 @@ func TestCrashInTheBackground(t *testing.T) {
 	failsOnce := func(t *testing.T, tl tools) *fixture {
 		t.Helper()
 		once := map[string]any{"fail": map[string]any{"DEL": map[string]any{"code": 11, "msg": "busy", "times": 1}}}
-		return recording(t, tl, map[string]map[string]any{"pa": once, "pb": once, "pc": once})
+		return recording(t, tl, map[string]map[string]any{primaryPlugin: once, netaPlugin: once, netbPlugin: once})
 	}
 	stopping, removed := []string{"ADD", unfinishedDEL}, []string{"ADD", unfinishedDEL, gone}
 	runScenarios(t, newTools(t), []scenario{
-		{name: "finish then DEL", setup: failsOnce, before: stopping, kill: finished, after: []string{"DEL"}, every: 1},
-		{name: "finish without the namespace then GC", setup: failsOnce, before: removed, kill: finished, after: []string{"GC"}, every: 3},
-	}, 100)
+		{name: "finish then DEL", setup: failsOnce, before: stopping, kill: finished, after: []string{"DEL"}, killEvery: 1},
+		{name: "finish without the namespace then GC", setup: failsOnce, before: removed, kill: finished, after: []string{"GC"}, killEvery: 3},
+	}, minKills(100))
 }

@@ -248,6 +248,13 @@ func (f *fixture) record(t *testing.T) string {
 	return f.read(t, "state/attachments/"+container+"-eth0.jsonl")
 }
 
+// The recording delegates of the primary network, and of the secondary networks neta and netb.
+const (
+	primaryPlugin = "pa"
+	netaPlugin    = "pb"
+	netbPlugin    = "pc"
+)
+
 // recording returns a fixture with recording delegates; extra keys go to their plugins' confs.
 func recording(t *testing.T, tl tools, extra map[string]map[string]any) *fixture {
 	t.Helper()
@@ -286,7 +293,7 @@ func (f *fixture) delegates(t *testing.T, extra map[string]map[string]any) {
 		maps.Copy(m, extra[kind])
 		return m
 	}
-	f.networks(t, conf("pa", "defnet"), conf("pb", "neta"), conf("pc", "netb"))
+	f.networks(t, conf(primaryPlugin, "defnet"), conf(netaPlugin, "neta"), conf(netbPlugin, "netb"))
 }
 
 // byMultus creates the cache file and hold files that an ADD by Multus would leave.
@@ -300,7 +307,7 @@ func (f *fixture) byMultus(t *testing.T) {
 		Bytes []byte
 	}
 	var all []element
-	for i, n := range []struct{ kind, ifName, name string }{{"pa", "eth0", "defnet"}, {"pb", "net1", "default/neta"}, {"pc", "net2", "default/netb"}} {
+	for i, n := range []struct{ kind, ifName, name string }{{primaryPlugin, "eth0", "defnet"}, {netaPlugin, "net1", "default/neta"}, {netbPlugin, "net2", "default/netb"}} {
 		conf, err := json.Marshal(f.confs[i])
 		if err != nil {
 			t.Fatal(err)

@@ -74,14 +74,14 @@ func leasing(before, after string, extra map[string]map[string]any) func(t *test
 func TestCrashWithLeases(t *testing.T) {
 	const two, other = "neta@a,netb@b", "neta@b,neta@a"
 	healthy := leasing(two, other, nil)
-	broken := leasing(two, two, map[string]map[string]any{"pc": {"fail": map[string]any{"ADD": map[string]any{"code": 11}}}})
+	broken := leasing(two, two, map[string]map[string]any{netbPlugin: {"fail": map[string]any{"ADD": map[string]any{"code": 11}}}})
 	runScenarios(t, newTools(t), []scenario{
-		{name: "ADD then DEL", setup: healthy, kill: "ADD", after: []string{"DEL"}, every: 3},
-		{name: "ADD then ADD and GC", setup: healthy, kill: "ADD", after: []string{"ADD", "GC"}, every: 10},
-		{name: "rollback then DEL", setup: broken, kill: "ADD", after: []string{"DEL"}, every: 10, from: secondHalf},
-		{name: "DEL then DEL", setup: healthy, before: []string{"ADD"}, kill: "DEL", after: []string{"DEL"}, every: 8},
-		{name: "exchange then apply", setup: healthy, before: []string{"ADD", editAnnotation}, kill: applied, after: []string{applied, "DEL"}, every: 6},
-	}, 80)
+		{name: "ADD then DEL", setup: healthy, kill: "ADD", after: []string{"DEL"}, killEvery: 3},
+		{name: "ADD then ADD and GC", setup: healthy, kill: "ADD", after: []string{"ADD", "GC"}, killEvery: 10},
+		{name: "rollback then DEL", setup: broken, kill: "ADD", after: []string{"DEL"}, killEvery: 10, from: secondHalf},
+		{name: "DEL then DEL", setup: healthy, before: []string{"ADD"}, kill: "DEL", after: []string{"DEL"}, killEvery: 8},
+		{name: "exchange then apply", setup: healthy, before: []string{"ADD", editAnnotation}, kill: applied, after: []string{applied, "DEL"}, killEvery: 6},
+	}, minKills(80))
 }
 
 // A token that is not on disk never reaches the agent.

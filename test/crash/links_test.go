@@ -77,9 +77,9 @@ func TestCrashOfGroupDeletion(t *testing.T) {
 	}
 	added := []string{"ADD"}
 	runScenarios(t, tl, []scenario{
-		{name: "DEL then DEL", setup: withOwnLink, before: added, kill: "DEL", after: []string{"DEL"}, every: 1, from: firstNetlink, to: afterLastNetlink},
-		{name: "DEL then ADD and DEL", setup: plain, before: added, kill: "DEL", after: []string{"ADD", "DEL"}, every: 2, from: firstNetlink, to: afterLastNetlink},
-	}, 7)
+		{name: "DEL then DEL", setup: withOwnLink, before: added, kill: "DEL", after: []string{"DEL"}, killEvery: 1, from: firstNetlink, to: afterLastNetlink},
+		{name: "DEL then ADD and DEL", setup: plain, before: added, kill: "DEL", after: []string{"ADD", "DEL"}, killEvery: 2, from: firstNetlink, to: afterLastNetlink},
+	}, minKills(7))
 }
 
 // Kill the repair of net2. The next repair must restore the same MAC and address, and DEL must leave
@@ -114,9 +114,9 @@ func TestCrashOfRepair(t *testing.T) {
 	}
 	lost := []string{"ADD", loseLink}
 	runScenarios(t, tl, []scenario{
-		{name: "repair then repair", setup: setup, before: lost, kill: repaired, after: []string{repaired, "CHECK", "DEL"}, every: 5, from: firstNetlink},
-		{name: "repair then DEL", setup: setup, before: lost, kill: repaired, after: []string{"DEL"}, every: 11, from: firstNetlink},
-	}, 14)
+		{name: "repair then repair", setup: setup, before: lost, kill: repaired, after: []string{repaired, "CHECK", "DEL"}, killEvery: 5, from: firstNetlink},
+		{name: "repair then DEL", setup: setup, before: lost, kill: repaired, after: []string{"DEL"}, killEvery: 11, from: firstNetlink},
+	}, minKills(14))
 }
 
 // afterLastNetlink returns a kill point shortly after the last netlink request.

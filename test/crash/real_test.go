@@ -69,14 +69,14 @@ func TestCrashOfRealPlugins(t *testing.T) {
 		return realPlugins(t, tl, h, fmt.Sprintf("weft%d", bridges.Add(1)))
 	}
 	runScenarios(t, tl, []scenario{
-		{name: "ADD then DEL", setup: setup, kill: "ADD", after: []string{"DEL"}, every: 5},
-		{name: "ADD then GC", setup: setup, kill: "ADD", after: []string{"GC"}, every: 10},
-		{name: "ADD then ADD and DEL", setup: setup, kill: "ADD", after: []string{"ADD", "DEL"}, every: 10},
-		{name: "DEL then DEL", setup: setup, before: []string{"ADD"}, kill: "DEL", after: []string{"DEL"}, every: 8},
-		{name: "GC then GC", setup: setup, before: []string{"ADD"}, kill: "GC", after: []string{"GC"}, every: 10},
-		{name: "concurrent ADD then DEL", setup: concurrent(setup), kill: "ADD", after: []string{"DEL"}, every: 10, from: secondHalf},
-		{name: "concurrent DEL then DEL", setup: concurrent(setup), before: []string{"ADD"}, kill: "DEL", after: []string{"DEL"}, every: 16},
-	}, 60)
+		{name: "ADD then DEL", setup: setup, kill: "ADD", after: []string{"DEL"}, killEvery: 5},
+		{name: "ADD then GC", setup: setup, kill: "ADD", after: []string{"GC"}, killEvery: 10},
+		{name: "ADD then ADD and DEL", setup: setup, kill: "ADD", after: []string{"ADD", "DEL"}, killEvery: 10},
+		{name: "DEL then DEL", setup: setup, before: []string{"ADD"}, kill: "DEL", after: []string{"DEL"}, killEvery: 8},
+		{name: "GC then GC", setup: setup, before: []string{"ADD"}, kill: "GC", after: []string{"GC"}, killEvery: 10},
+		{name: "concurrent ADD then DEL", setup: concurrent(setup), kill: "ADD", after: []string{"DEL"}, killEvery: 10, from: secondHalf},
+		{name: "concurrent DEL then DEL", setup: concurrent(setup), before: []string{"ADD"}, kill: "DEL", after: []string{"DEL"}, killEvery: 16},
+	}, minKills(60))
 	if after := linkNames(t, h); !slices.Equal(after, before) {
 		t.Errorf("the host has the links %v, had %v", after, before)
 	}
@@ -131,14 +131,14 @@ func TestCrashOfRoutes(t *testing.T) {
 	again := []string{applied, "CHECK", "DEL"}
 	back := append([]string{revertAnnotation}, again...)
 	runScenarios(t, tl, []scenario{
-		{name: "attach then apply", setup: routed(none, two), before: change, kill: applied, after: again, every: 8, from: firstNetlink},
-		{name: "attach then revert", setup: routed(none, two), before: change, kill: applied, after: back, every: 2, from: firstNetlink},
-		{name: "detach then apply", setup: routed(two, none), before: change, kill: applied, after: again, every: 3, from: firstNetlink},
-		{name: "replace then apply", setup: routed(two, three), before: change, kill: applied, after: again, every: 7, from: firstNetlink},
-		{name: "replace then revert", setup: routed(two, three), before: change, kill: applied, after: back, every: 5, from: firstNetlink},
-		{name: "replace then DEL", setup: routed(two, three), before: change, kill: applied, after: []string{"DEL"}, every: 25, from: firstNetlink},
-		{name: "attach then GC", setup: routed(none, two), before: change, kill: applied, after: []string{"GC"}, every: 15, from: firstNetlink},
-	}, 70)
+		{name: "attach then apply", setup: routed(none, two), before: change, kill: applied, after: again, killEvery: 8, from: firstNetlink},
+		{name: "attach then revert", setup: routed(none, two), before: change, kill: applied, after: back, killEvery: 2, from: firstNetlink},
+		{name: "detach then apply", setup: routed(two, none), before: change, kill: applied, after: again, killEvery: 3, from: firstNetlink},
+		{name: "replace then apply", setup: routed(two, three), before: change, kill: applied, after: again, killEvery: 7, from: firstNetlink},
+		{name: "replace then revert", setup: routed(two, three), before: change, kill: applied, after: back, killEvery: 5, from: firstNetlink},
+		{name: "replace then DEL", setup: routed(two, three), before: change, kill: applied, after: []string{"DEL"}, killEvery: 25, from: firstNetlink},
+		{name: "attach then GC", setup: routed(none, two), before: change, kill: applied, after: []string{"GC"}, killEvery: 15, from: firstNetlink},
+	}, minKills(70))
 	if after := linkNames(t, h); !slices.Equal(after, before) {
 		t.Errorf("the host has the links %v, had %v", after, before)
 	}
