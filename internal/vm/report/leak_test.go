@@ -87,7 +87,7 @@ func (unclosable) Close() error { return nil }
 // All resources are released when a pod ends. Each kind of leak is injected once, to show that the
 // check detects it.
 func TestPodResourcesAreReleased(t *testing.T) {
-	f := newRig(t, 1)
+	f := newFixture(t, 1)
 	var undo []func() // releases the injected leaks
 	for name, c := range map[string]struct {
 		dialled func(*testing.T, net.Conn) net.Conn
@@ -150,8 +150,8 @@ func TestPodResourcesAreReleased(t *testing.T) {
 			before := openResources(t)
 			f.noPods.Store(false)
 			r.PodChanged(vmName(0))
-			f.readSince(t, r, time.Time{})
-			f.settled(t, r)
+			f.waitReadSince(t, r, time.Time{})
+			f.waitSettled(t, r)
 			w := r.weakVM(c.watched)
 			if d := cmp.Diff([]string{"descriptor", "goroutine", "memory"}, before.leaked(t, w)); d != "" {
 				t.Error("held while the pod is there (-want +got):\n", d)

@@ -59,16 +59,16 @@ func waitCondition(t *testing.T, r *Reporter, typ string, status metav1.Conditio
 	})
 }
 
-func (f *rig) vmiJSON() string {
+func (f *fixture) vmiJSON() string {
 	text, _ := json.Marshal(f.api.Object(resource, "ns", "vm0"))
 	return string(text)
 }
 
 // edit replaces text in the first VMI.
-func (f *rig) edit(from, to string) { f.api.Apply(strings.ReplaceAll(f.vmiJSON(), from, to)) }
+func (f *fixture) edit(from, to string) { f.api.Apply(strings.ReplaceAll(f.vmiJSON(), from, to)) }
 
 func TestReportConditions(t *testing.T) {
-	f := newRig(t, 1)
+	f := newFixture(t, 1)
 	r, stop := f.start(t, Report, noDelay)
 	defer stop()
 	waitCondition(t, r, "Readable", "True", "DomainRead")
@@ -86,10 +86,10 @@ func TestReportConditions(t *testing.T) {
 }
 
 func TestReportIsRecreatedAndFollowsMigration(t *testing.T) {
-	f := newRig(t, 1)
+	f := newFixture(t, 1)
 	r, stop := f.start(t, Report)
 	defer stop()
-	f.settled(t, r)
+	f.waitSettled(t, r)
 	deleted := cachedReport(r, 0).UID
 	f.api.Delete(v1alpha1.ReportResource, "ns", "vm0")
 	eventually.True(t, "a new report", func() bool { uid := cachedReport(r, 0).UID; return uid != "" && uid != deleted })
@@ -112,7 +112,7 @@ func TestReportIsRecreatedAndFollowsMigration(t *testing.T) {
 func TestRestartKeepsReport(t *testing.T) {
 	for _, channel := range []string{"connected", "disconnected"} {
 		t.Run(channel, func(t *testing.T) {
-			f := newRig(t, 1)
+			f := newFixture(t, 1)
 			libvirt := libvirttest.New("ns_vm0")
 			libvirt.XML = libvirttest.XML("ns_vm0", channel)
 			defer libvirt.Drop()
@@ -130,7 +130,7 @@ func TestRestartKeepsReport(t *testing.T) {
 			r, stop = f.start(t, Report, fake)
 			for range 2 {
 				now := time.Now()
-				eventually.True(t, "a poll", func() bool { f.pokeAll(r); all := r.VMIs(); return len(all) == 1 && all[0].Read.After(now) })
+				eventually.True(t, "a poll", func() bool { r.pokeAll(); all := r.VMIs(); return len(all) == 1 && all[0].Read.After(now) })
 			}
 			if n := f.writes(); n != 0 {
 				t.Errorf("%d writes after a restart", n)
@@ -140,7 +140,7 @@ func TestRestartKeepsReport(t *testing.T) {
 }
 
 func TestUnreachableLibvirt(t *testing.T) {
-	f := newRig(t, 1)
+	f := newFixture(t, 1)
 	libvirt := libvirttest.New("ns_vm0")
 	defer libvirt.Drop()
 	var attempts atomic.Int32
@@ -187,7 +187,7 @@ func TestOnlyLastingDifferencesCount(t *testing.T) {
 
 // pod-authoritative hides an address that virt-handler lists, which is not an error in the status.
 func TestPolicyIsNoDifference(t *testing.T) {
-	f := newRig(t, 1)
+	f := newFixture(t, 1)
 	f.applyVMI(0, "bridge", correctStatus)
 	cache := podcache.New(t.TempDir())
 	if err := cache.Write("uid-vm0", "default", vmistatus.PodRead{PodIP: "fd00::9"}); err != nil {
@@ -195,20 +195,18 @@ func TestPolicyIsNoDifference(t *testing.T) {
 	}
 	r, stop := f.start(t, Observe, func(r *Reporter) { r.cfg.Policy, r.cfg.Cache = vmistatus.PodAuthoritative, cache })
 	defer stop()
-	f.readSince(t, r, time.Time{})
-	r.mu.Lock()
-	vm := r.vms["ns/vm0"]
-	r.mu.Unlock()
-	if v := r.evaluate(r.get("ns/vm0"), Pod{}, vm); v.interfaces[0].IP != "fd00::9" || len(v.conflicts) > 0 {
+	f.waitReadSince(t, r, time.Time{})
+	vm := r.stateOf(0)
+	if v := r.evaluate(r.get("ns/vm0"), Pod{}, &vm); v.interfaces[0].IP != "fd00::9" || len(v.conflicts) > 0 {
 		t.Errorf("interfaces %+v, conflicts %q", v.interfaces, v.conflicts)
 	}
 }
 
 func TestFrozenVMIIsPaused(t *testing.T) {
-	f := newRig(t, 1)
+	f := newFixture(t, 1)
 	r, stop := f.start(t, Report)
 	defer stop()
-	f.settled(t, r)
+	f.waitSettled(t, r)
 	f.edit(`"phase"`, `"fsFreezeStatus":"frozen","phase"`)
 	eventually.True(t, "a paused VM with its address", func() bool {
 		s := cachedReport(r, 0).Status
@@ -217,7 +215,7 @@ func TestFrozenVMIIsPaused(t *testing.T) {
 }
 
 func TestRevertedPublishStops(t *testing.T) {
-	f := newRig(t, 1)
+	f := newFixture(t, 1)
 	// As with KubeVirt: the patch succeeds without effect, and there is no status subresource.
 	f.api.Inject(kubetest.Fault{Verb: "patch", Times: 1, Body: f.vmiJSON()})
 	f.api.Inject(kubetest.Fault{Verb: "patch", Status: http.StatusNotFound})
@@ -226,8 +224,8 @@ func TestRevertedPublishStops(t *testing.T) {
 	eventually.True(t, "the warning", func() bool { return f.log.count("set vmi.mode to report") > 0 })
 	for range 2 {
 		now := time.Now()
-		f.pokeAll(r)
-		f.readSince(t, r, now)
+		r.pokeAll()
+		f.waitReadSince(t, r, now)
 	}
 	if logs, events := f.log.count("WARN"), f.events.count(reasonReverted); logs != 1 || events != 1 || f.writes() != 2 {
 		t.Errorf("%d warnings, %d events and %d patches, want 1, 1 and 2", logs, events, f.writes())

@@ -29,9 +29,9 @@ import (
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// tapRig is a VM without a guest agent or IPAM. Its launcher's namespace and tap are real.
-type tapRig struct {
-	*rig
+// tapFixture is a VM without a guest agent or IPAM. Its launcher's namespace and tap are real.
+type tapFixture struct {
+	*fixture
 	t       *testing.T
 	libvirt *libvirttest.Fake
 	proc    string
@@ -43,9 +43,9 @@ const (
 	tapXML    = "<target dev='tap0' managed='no'/><alias"
 )
 
-func newTapRig(t *testing.T) *tapRig {
+func newTapFixture(t *testing.T) *tapFixture {
 	t.Helper()
-	f := &tapRig{rig: newRig(t, 1), t: t, libvirt: libvirttest.New("ns_vm0"), proc: t.TempDir(), netns: kerneltest.Netns(t)}
+	f := &tapFixture{fixture: newFixture(t, 1), t: t, libvirt: libvirttest.New("ns_vm0"), proc: t.TempDir(), netns: kerneltest.Netns(t)}
 	f.libvirt.XML = strings.Replace(libvirttest.XML("ns_vm0", "disconnected"), "<alias", tapXML, 1)
 	t.Cleanup(f.libvirt.Drop)
 	// The first process is outside the pod's network, as conmon is.
@@ -61,7 +61,7 @@ func newTapRig(t *testing.T) *tapRig {
 	return f
 }
 
-func (f *tapRig) run(mode Mode, changes ...func(*Reporter)) (r *Reporter, stop func()) {
+func (f *tapFixture) run(mode Mode, changes ...func(*Reporter)) (r *Reporter, stop func()) {
 	f.t.Helper()
 	r, stop = f.start(f.t, mode, slices.Concat([]func(*Reporter){
 		dialing(func() (net.Conn, error) { return f.libvirt.Dial(), nil }),
@@ -78,12 +78,12 @@ func (f *tapRig) run(mode Mode, changes ...func(*Reporter)) (r *Reporter, stop f
 	return r, stop
 }
 
-func (f *tapRig) editDomain(from, to string) {
+func (f *tapFixture) editDomain(from, to string) {
 	f.libvirt.Set(func() { f.libvirt.XML = strings.Replace(f.libvirt.XML, from, to, 1) })
 }
 
 // shows waits until the agent's view of the VM satisfies wanted.
-func (f *tapRig) shows(r *Reporter, what string, wanted func(vm *snapshot.VM) bool) {
+func (f *tapFixture) shows(r *Reporter, what string, wanted func(vm *snapshot.VM) bool) {
 	f.t.Helper()
 	eventually.NoError(f.t, what, func() error {
 		if all := r.VMIs(); len(all) != 1 || !wanted(&all[0]) {
@@ -93,7 +93,7 @@ func (f *tapRig) shows(r *Reporter, what string, wanted func(vm *snapshot.VM) bo
 	})
 }
 
-func (f *tapRig) send(wire *os.File, addr netip.Addr) {
+func (f *tapFixture) send(wire *os.File, addr netip.Addr) {
 	f.t.Helper()
 	if _, err := wire.Write(kerneltest.ARP([6]byte{2, 0, 0, 0, 0, 1}, addr)); err != nil {
 		f.t.Fatal(err)
@@ -101,7 +101,7 @@ func (f *tapRig) send(wire *os.File, addr netip.Addr) {
 }
 
 // announce sends the first of want until all of them are observed.
-func (f *tapRig) announce(r *Reporter, wire *os.File, want ...string) {
+func (f *tapFixture) announce(r *Reporter, wire *os.File, want ...string) {
 	f.t.Helper()
 	f.shows(r, fmt.Sprint("the observed addresses ", want), func(vm *snapshot.VM) bool {
 		f.send(wire, netip.MustParseAddr(want[0]))
@@ -109,7 +109,7 @@ func (f *tapRig) announce(r *Reporter, wire *os.File, want ...string) {
 	})
 }
 
-func (f *tapRig) reports(r *Reporter, want string) {
+func (f *tapFixture) reports(r *Reporter, want string) {
 	f.t.Helper()
 	eventually.NoError(f.t, "a report with "+want, func() error {
 		if s := cachedReport(r, 0).Status; s.Addresses != want || s.Node != r.cfg.Node {
@@ -120,7 +120,7 @@ func (f *tapRig) reports(r *Reporter, want string) {
 }
 
 // sockets waits until the launcher's namespace has that many packet sockets.
-func (f *tapRig) sockets(want int) {
+func (f *tapFixture) sockets(want int) {
 	f.t.Helper()
 	eventually.NoError(f.t, fmt.Sprint(want, " packet sockets"), func() error {
 		got := 0
@@ -150,7 +150,7 @@ func warns(code vmistatus.Code) func(*snapshot.VM) bool {
 }
 
 func TestObservedAddressFollowsTheNIC(t *testing.T) {
-	f := newTapRig(t)
+	f := newTapFixture(t)
 	r, _ := f.run(Observe)
 	f.shows(r, "a warning that the tap is missing", warns(vmistatus.SourceUnreadable))
 	wire := kerneltest.Tap(t, f.netns, "tap0")
@@ -172,7 +172,7 @@ func TestObservedAddressFollowsTheNIC(t *testing.T) {
 }
 
 func TestOtherSourcesOutrankObservedAddress(t *testing.T) {
-	f := newTapRig(t)
+	f := newTapFixture(t)
 	wire := kerneltest.Tap(t, f.netns, "tap0")
 	var status atomic.Value
 	status.Store("")
@@ -203,19 +203,17 @@ func TestOtherSourcesOutrankObservedAddress(t *testing.T) {
 }
 
 func TestAddressesAreNotObservedByDefault(t *testing.T) {
-	f := newTapRig(t)
+	f := newTapFixture(t)
 	kerneltest.Tap(t, f.netns, "tap0")
 	r, _ := f.run(Report, func(r *Reporter) { r.cfg.ObservedAddresses = false })
 	waitCondition(t, r, v1alpha1.ConditionReadable, metav1.ConditionTrue, "DomainRead")
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if n := len(r.vms["ns/vm0"].listeners); n != 0 {
+	if n := len(r.stateOf(0).listeners); n != 0 {
 		t.Errorf("%d listeners, want none", n)
 	}
 }
 
 func TestObservedAddressIsNeitherPublishedNorADifference(t *testing.T) {
-	f := newTapRig(t)
+	f := newTapFixture(t)
 	r, _ := f.run(Publish, noDelay)
 	f.announce(r, kerneltest.Tap(t, f.netns, "tap0"), "192.0.2.7")
 	f.editDomain("<alias", "<driver queues='2'/><alias") // causes a write
@@ -231,7 +229,7 @@ func TestObservedAddressIsNeitherPublishedNorADifference(t *testing.T) {
 func TestObservedAddressSurvivesRestartAndMigration(t *testing.T) {
 	const want = "default=192.0.2.7(observed)"
 	const status = `[{name: default, mac: "02:00:00:00:00:01"}]`
-	f := newTapRig(t)
+	f := newTapFixture(t)
 	f.applyVMI(0, "bridge", status)
 	r, stop := f.run(Report)
 	f.announce(r, kerneltest.Tap(t, f.netns, "tap0"), "192.0.2.7")
@@ -277,7 +275,7 @@ func TestObservedAddressSurvivesRestartAndMigration(t *testing.T) {
 
 // The bounds are in proportion to the time taken, so they hold on a slow machine.
 func TestFloodingGuestCausesBoundedWork(t *testing.T) {
-	f := newTapRig(t)
+	f := newTapFixture(t)
 	wire := kerneltest.Tap(t, f.netns, "tap0")
 	var reads atomic.Int64
 	l := &Listener{

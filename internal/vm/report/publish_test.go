@@ -23,35 +23,29 @@ import (
 // A rate-limited change is written later, without another poll.
 func TestDelayedWrite(t *testing.T) {
 	const turn = 500 * time.Millisecond
-	f := newRig(t, 1)
+	f := newFixture(t, 1)
 	r, stop := f.start(t, Publish)
 	defer stop()
-	f.readSince(t, r, time.Time{})
-	f.settled(t, r)
+	f.waitReadSince(t, r, time.Time{})
+	f.waitSettled(t, r)
 	// The watch can deliver the first write before its response arrives.
 	eventually.True(t, "the first write to be recorded", func() bool {
 		vmi := r.get("ns/" + vmName(0))
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		return r.vms["ns/"+vmName(0)].writes.version == vmi.ResourceVersion
+		return r.stateOf(0).writes.version == vmi.ResourceVersion
 	})
+
 	now := time.Now()
-	r.mu.Lock()
 	spent := source.Pace{Every: turn, Burst: 1}
 	spent.Done(now)
-	vm := r.vms["ns/"+vmName(0)]
-	vm.writes.pace, vm.writes.reserve = spent, spent
-	read := vm.snapshot.At
-	r.mu.Unlock()
+	r.setWritePace(0, spent)
+	read := r.stateOf(0).snapshot.At
 	f.applyVMI(0, "bridge", `[{name: default, ipAddress: 10.7.7.7, ipAddresses: [10.7.7.7]}]`)
 	eventually.True(t, "the status is written again", func() bool {
 		vmi := r.get("ns/" + vmName(0))
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		return vm.writes.at.After(now) && vmi.Status.Interfaces[0].IP == "10.0.0.5"
+		return r.stateOf(0).writes.at.After(now) && vmi.Status.Interfaces[0].IP == "10.0.0.5"
 	})
-	r.mu.Lock()
-	defer r.mu.Unlock()
+
+	vm := r.stateOf(0)
 	if vm.writes.at.Before(now.Add(turn)) || !vm.snapshot.At.Equal(read) {
 		t.Errorf("written after %s with data %s newer; want a delayed write of the same data", vm.writes.at.Sub(now), vm.snapshot.At.Sub(read))
 	}
@@ -59,17 +53,15 @@ func TestDelayedWrite(t *testing.T) {
 
 // A forbidden patch backs off.
 func TestRefusedPatch(t *testing.T) {
-	f := newRig(t, 1)
+	f := newFixture(t, 1)
 	f.api.Inject(kubetest.Fault{Verb: "patch", Status: http.StatusForbidden})
 	r, stop := f.start(t, Publish)
 	defer stop()
 	tried := func() (n int, wait time.Duration) {
 		vmi := r.get("ns/" + vmName(0))
 		now := time.Now()
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		vm := r.vms["ns/"+vmName(0)]
-		if vm == nil || vmi == nil {
+		vm := r.stateOf(0)
+		if vm.uid == "" || vmi == nil {
 			return 0, 0
 		}
 		return f.api.Count("patch", ""), vm.writes.wait(vmi, major, now)
@@ -85,7 +77,7 @@ func TestRefusedPatch(t *testing.T) {
 
 // The patch tests the UID and the old value.
 func TestPatch(t *testing.T) {
-	f := newRig(t, 1)
+	f := newFixture(t, 1)
 	other := []vmistatus.Interface{{Name: "default", IP: "10.9.9.9", IPs: []string{"10.9.9.9"}}}
 	// Another writer gets in between the read and the patch.
 	f.api.Inject(kubetest.Fault{Verb: "patch", Times: 1, Before: func() {
@@ -99,7 +91,7 @@ func TestPatch(t *testing.T) {
 	}})
 	r, stop := f.start(t, Publish)
 	defer stop()
-	f.settled(t, r)
+	f.waitSettled(t, r)
 	var vmi v1.VirtualMachineInstance
 	text, err := json.Marshal(f.api.Object("virtualmachineinstances", "ns", vmName(0)))
 	if err != nil {

@@ -22,7 +22,7 @@ import (
 
 // A replay matches the agent's result, including addresses taken from network-status.
 func TestRecordReplays(t *testing.T) {
-	f := newRig(t, 1)
+	f := newFixture(t, 1)
 	const want = "10.244.0.9"
 	for _, mode := range []Mode{Observe, Report, Publish} {
 		t.Run(string(mode), func(t *testing.T) {
@@ -35,7 +35,7 @@ func TestRecordReplays(t *testing.T) {
 				}
 			})
 			defer stop()
-			f.readSince(t, r, time.Time{})
+			f.waitReadSince(t, r, time.Time{})
 			if replayed := recorded(t, r); replayed[0].IP != want {
 				t.Errorf("%s, want %s", replayed[0].IP, want)
 			}
@@ -67,7 +67,7 @@ func recorded(t *testing.T, r *Reporter) []vmistatus.Interface {
 
 // A recording has a paused VM's last guest data, and omits an unreachable domain.
 func TestRecordUnreadableSources(t *testing.T) {
-	f := newRig(t, 1)
+	f := newFixture(t, 1)
 	libvirt := libvirttest.New("ns_" + vmName(0))
 	defer libvirt.Drop()
 	var fails atomic.Bool
@@ -88,7 +88,7 @@ func TestRecordUnreadableSources(t *testing.T) {
 		}
 	})
 	defer stop()
-	f.readSince(t, r, time.Time{})
+	f.waitReadSince(t, r, time.Time{})
 	record := func() *bundle.Bundle {
 		text, err := r.Record(t.Context(), "ns", vmName(0))
 		if err != nil {
@@ -127,7 +127,7 @@ func TestRecordFromPreviousStatus(t *testing.T) {
 		}, "QEMU guest agent is not connected"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newRig(t, 1)
+			f := newFixture(t, 1)
 			f.api.Apply(`
 apiVersion: kubevirt.io/v1
 kind: VirtualMachineInstance
