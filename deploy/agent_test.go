@@ -127,8 +127,10 @@ func TestSecurityContext(t *testing.T) {
 		t.Error("the seccomp profile is not the runtime's")
 	}
 	want := &corev1.SecurityContext{
-		Privileged: new(false), AllowPrivilegeEscalation: new(false), ReadOnlyRootFilesystem: new(true),
-		Capabilities: &corev1.Capabilities{Drop: []corev1.Capability{"ALL"}, Add: []corev1.Capability{"DAC_OVERRIDE"}},
+		Privileged:               new(false),
+		AllowPrivilegeEscalation: new(false),
+		ReadOnlyRootFilesystem:   new(true),
+		Capabilities:             &corev1.Capabilities{Drop: []corev1.Capability{"ALL"}, Add: []corev1.Capability{"DAC_OVERRIDE"}},
 	}
 	for _, c := range slices.Concat(pod.InitContainers, pod.Containers) {
 		if d := cmp.Diff(want, c.SecurityContext); d != "" {

@@ -21,9 +21,12 @@ const linkSettings = `{"mac":"02:00:00:00:00:01","mtu":1400,"ipv4Addr":"192.0.2.
 func TestMergeLinkSettings(t *testing.T) {
 	got, err := v2alpha1.Merge([][]byte{[]byte(linkSettings), []byte(`{"mtu":0,"ipv4Addr":"10.0.0.2/32","interfaceSysctlIPv6":{}}`)})
 	want := v2alpha1.DeviceConfig{
-		MAC: "02:00:00:00:00:01", IPv4Addr: "10.0.0.2/32", IPv6Addr: "2001:db8::10/64",
+		MAC:                 "02:00:00:00:00:01",
+		IPv4Addr:            "10.0.0.2/32",
+		IPv6Addr:            "2001:db8::10/64",
 		Routes:              &v2alpha1.Routes{{Destination: "0.0.0.0/0", Gateway: "192.0.2.1"}, {Destination: "::/0", Gateway: "fe80::1"}},
-		InterfaceSysctlIPv4: &v2alpha1.Sysctls{"arp_filter": "1"}, InterfaceSysctlIPv6: &v2alpha1.Sysctls{},
+		InterfaceSysctlIPv4: &v2alpha1.Sysctls{"arp_filter": "1"},
+		InterfaceSysctlIPv6: &v2alpha1.Sysctls{},
 	}
 	(*got.DeepCopy().InterfaceSysctlIPv4)["arp_filter"] = "changed in the copy"
 	if diff := cmp.Diff(want, got); diff != "" || err != nil || got.Validate() != nil {

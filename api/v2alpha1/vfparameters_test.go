@@ -17,7 +17,13 @@ func TestVFParametersMergeAcrossEntries(t *testing.T) {
 		[]byte(`{"spoofchk":false,"vlan":5,"linkState":"","minTxRate":10}`),
 	})
 	want := v2alpha1.DeviceConfig{
-		Trust: v2alpha1.On, SpoofCheck: v2alpha1.Off, VLAN: 5, VLANQoS: 3, VLANProto: v2alpha1.VLANProto8021AD, MinTxRate: 10, MaxTxRate: 100,
+		Trust:      v2alpha1.On,
+		SpoofCheck: v2alpha1.Off,
+		VLAN:       5,
+		VLANQoS:    3,
+		VLANProto:  v2alpha1.VLANProto8021AD,
+		MinTxRate:  10,
+		MaxTxRate:  100,
 	}
 	if err != nil || got != want || got.Validate() != nil {
 		t.Errorf("got %+v, %v, %v; want a valid %+v", got, err, got.Validate(), want)

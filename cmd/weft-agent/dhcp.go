@@ -20,8 +20,10 @@ func (h host) runDHCP(ctx context.Context, cfg config.Config) error {
 		return fmt.Errorf("find the dhcp plugin: %w", err)
 	}
 	daemon := dhcp.Daemon{
-		Binary: filepath.Join(filepath.Dir(self), "dhcp"), StateDir: cfg.StateDir,
-		Output: h.stderr, Log: logs.New(h.stderr, cfg.Log.Level, cfg.Log.Format),
+		Binary:   filepath.Join(filepath.Dir(self), "dhcp"),
+		StateDir: cfg.StateDir,
+		Output:   h.stderr,
+		Log:      logs.New(h.stderr, cfg.Log.Level, cfg.Log.Format),
 	}
 	return daemon.Run(ctx)
 }

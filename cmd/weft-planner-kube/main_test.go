@@ -111,23 +111,32 @@ func (c *call) plan(pod string, timeout time.Duration) (*plan.Plan, error) {
 
 func sandbox(pod string) plan.Sandbox {
 	return plan.Sandbox{
-		ContainerID: "cid1", IfName: "eth0", Netns: "/run/netns/x",
-		Args: "K8S_POD_NAMESPACE=default;K8S_POD_NAME=" + pod + ";K8S_POD_UID=u1",
+		ContainerID: "cid1",
+		IfName:      "eth0",
+		Netns:       "/run/netns/x",
+		Args:        "K8S_POD_NAMESPACE=default;K8S_POD_NAME=" + pod + ";K8S_POD_UID=u1",
 	}
 }
 
 // report sends a successful result for every attachment, or failed if it is set.
 func (c *call) report(p *plan.Plan, timeout time.Duration, failed *protocol.Error) error {
 	req := protocol.ReportRequest{
-		Conf: c.conf, Sandbox: sandbox(p.PodName),
-		PodNamespace: p.PodNamespace, PodName: p.PodName, PodUID: p.PodUID, Error: failed,
+		Conf:         c.conf,
+		Sandbox:      sandbox(p.PodName),
+		PodNamespace: p.PodNamespace,
+		PodName:      p.PodName,
+		PodUID:       p.PodUID,
+		Error:        failed,
 	}
 	for i, a := range p.Attachments {
 		if failed != nil {
 			break
 		}
 		req.Attachments = append(req.Attachments, protocol.ReportAttachment{
-			Network: a.Network, IfName: a.IfName, Default: a.Default, CNIVersion: "1.0.0",
+			Network:    a.Network,
+			IfName:     a.IfName,
+			Default:    a.Default,
+			CNIVersion: "1.0.0",
 			Result: fmt.Appendf(nil, `{"cniVersion":"1.0.0","interfaces":[{"name":%q,"mac":"02:00:00:00:00:0%d","sandbox":"/n"}],"ips":[{"address":"10.%d.0.2/24","interface":0}]}`,
 				a.IfName, i, i),
 		})

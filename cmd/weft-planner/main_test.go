@@ -69,8 +69,10 @@ func conf(tb testing.TB, more map[string]any) []byte {
 
 func sandbox(pod string) plan.Sandbox {
 	return plan.Sandbox{
-		ContainerID: "cid1", IfName: "eth0", Netns: "/run/netns/x",
-		Args: "K8S_POD_NAMESPACE=default;K8S_POD_NAME=" + pod + ";K8S_POD_UID=u1",
+		ContainerID: "cid1",
+		IfName:      "eth0",
+		Netns:       "/run/netns/x",
+		Args:        "K8S_POD_NAMESPACE=default;K8S_POD_NAME=" + pod + ";K8S_POD_UID=u1",
 	}
 }
 

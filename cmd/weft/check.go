@@ -20,8 +20,11 @@ import (
 
 func newCheck() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "check", Short: "Test a network between nodes", Example: "  weft check network lan",
-		Args: cobra.ArbitraryArgs, RunE: runTypeSlashName,
+		Use:     "check",
+		Short:   "Test a network between nodes",
+		Example: "  weft check network lan",
+		Args:    cobra.ArbitraryArgs,
+		RunE:    runTypeSlashName,
 	}
 	var s sources
 	var o netcheck.Options
@@ -56,7 +59,10 @@ Exit codes: 0 the network works, 1 a problem was found or the check failed, 2 in
 			return completions(s.objectNames(cmd, rest.NADs(), cmp.Or(o.Namespace, s.config().Namespace())), prefix)
 		},
 	}, &cobra.Command{
-		Use: "probe STEP TOKEN", Short: "Run inside a probe pod", Hidden: true, Args: cobra.ExactArgs(2),
+		Use:    "probe STEP TOKEN",
+		Short:  "Run inside a probe pod",
+		Hidden: true,
+		Args:   cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return netcheck.RunStep(cmd.Context(), args[0], args[1], os.Getenv)
 		},

@@ -15,7 +15,8 @@ const explainExitCodes = "\n\nExit codes: 0 no failure, 1 a failure was found, 2
 // addSubjects gives each subject of explain a help page.
 func (o *explainOptions) addSubjects(parent *cobra.Command) {
 	o.addSubject(parent, &cobra.Command{
-		Use: "pod NAME", Short: "Show why a pod does not start, or its networks do not work",
+		Use:   "pod NAME",
+		Short: "Show why a pod does not start, or its networks do not work",
 		Long: `Explain pod prints a verdict, with the cause and remedy of each fault that it finds. -o wide adds
 the plan: each interface, with the reason for its network, name, configuration, device and routes.
 
@@ -24,17 +25,21 @@ With -f it prints the plan of a pod in manifests.` + explainExitCodes,
 		Example: "  weft explain pod web -n shop\n  weft explain pod web -o wide",
 	}, "filename", "recursive", "kustomize", "conf", "bin-dir")
 	o.addSubject(parent, &cobra.Command{
-		Use: "node NAME", Short: "Show what prevents a node from attaching pods",
+		Use:     "node NAME",
+		Short:   "Show what prevents a node from attaching pods",
 		Long:    "Explain node checks a node, its agent and its pods, and prints a remedy for each problem." + explainExitCodes,
 		Example: "  weft explain node worker-1",
 	})
 	o.addSubject(parent, &cobra.Command{
-		Use: "vmi NAME", Aliases: []string{"vm"}, Short: "Show where a VM's interface status comes from",
+		Use:     "vmi NAME",
+		Aliases: []string{"vm"},
+		Short:   "Show where a VM's interface status comes from",
 		Long:    "Explain vmi shows the source of each value in a VM's status.interfaces." + explainExitCodes,
 		Example: "  weft explain vmi default/web",
 	})
 	o.addSubject(parent, &cobra.Command{
-		Use: "traffic FROM TO --port PORT", Short: "Check the routes and policies of a connection",
+		Use:   "traffic FROM TO --port PORT",
+		Short: "Check the routes and policies of a connection",
 		Long: `Explain traffic shows whether each pod has a route to the other end on its secondary network, and
 which MultiNetworkPolicy rule allows the connection, or why none does. Each end is a pod or an address.
 It reads the cluster, or manifests with -f, and sends no packets.

@@ -35,8 +35,11 @@ If it is interrupted, run it again. It needs cluster-admin permissions.
 Exit codes: 0 done, 1 a problem was found or a request failed, 2 invalid usage.`
 	var f ipamFlags
 	cmd := &cobra.Command{
-		Use: "ipam", Short: "Migrate addresses from or to whereabouts, or release those of a dead node", Example: "  weft ipam import --dry-run",
-		Args: cobra.ArbitraryArgs, RunE: group,
+		Use:     "ipam",
+		Short:   "Migrate addresses from or to whereabouts, or release those of a dead node",
+		Example: "  weft ipam import --dry-run",
+		Args:    cobra.ArbitraryArgs,
+		RunE:    group,
 	}
 	f.clusterFlags(cmd)
 	flags := cmd.PersistentFlags()
@@ -46,22 +49,26 @@ Exit codes: 0 done, 1 a problem was found or a request failed, 2 invalid usage.`
 	flags.DurationVar(&f.timeout, "timeout", 15*time.Minute, "give up after this time")
 
 	importCmd := &cobra.Command{
-		Use: "import", Short: "Take over whereabouts' networks and addresses",
+		Use:   "import",
+		Short: "Take over whereabouts' networks and addresses",
 		Long: `Import stops whereabouts with an admission policy and creates an AddressLease for each address in
 use. Agents with ipam.takeOverWhereabouts then serve its networks; roll that setting out first.` + common,
 		Example: "  weft ipam import --dry-run\n  weft ipam import --drop-orphans",
-		Args:    noArgs(""), RunE: f.run(ipam.Import),
+		Args:    noArgs(""),
+		RunE:    f.run(ipam.Import),
 	}
 	importCmd.Flags().BoolVar(&f.options.DropOrphans, "drop-orphans", false, "free the addresses of pods that are gone or finished")
 	importCmd.Flags().BoolVar(&f.options.IgnoreNodeSlices, "ignore-node-slices", false,
 		"accept that every node allocates from the whole range, despite node_slice_size")
 
 	exportCmd := &cobra.Command{
-		Use: "export", Short: "Return networks and addresses to whereabouts",
+		Use:   "export",
+		Short: "Return networks and addresses to whereabouts",
 		Long: `Export forbids new leases in whereabouts' ranges, rebuilds its pools and reservations, and lets it
 allocate again. It also cancels an incomplete import.` + common,
 		Example: "  weft ipam export --dry-run\n  weft ipam export --whereabouts-namespace kube-system",
-		Args:    noArgs(""), RunE: f.run(ipam.Export),
+		Args:    noArgs(""),
+		RunE:    f.run(ipam.Export),
 	}
 	exportCmd.Flags().StringVar(&f.options.Namespace, "whereabouts-namespace", "",
 		"namespace in whereabouts' kubeconfig (default: that of the existing IPPools)")
@@ -72,7 +79,8 @@ allocate again. It also cancels an incomplete import.` + common,
 func (f *ipamFlags) newReleaseNode() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "release-node NODE", Short: "Release the addresses of a node that is powered off",
+		Use:   "release-node NODE",
+		Short: "Release the addresses of a node that is powered off",
 		Long: `Release-node lists the addresses that a node holds, asks for confirmation, and releases them at once.
 The Node must be deleted or not ready. An IPAMClaim keeps its addresses for its next pod.
 
@@ -98,7 +106,12 @@ Exit codes: 0 done, 1 the node is ready, the release was not confirmed or a requ
 			}
 			defer client.Close()
 			return ipam.ReleaseNode(ctx, lease.NewAPI(client), ipam.ReleaseOptions{
-				Node: args[0], DryRun: f.options.DryRun, Yes: yes, In: cmd.InOrStdin(), Out: cmd.OutOrStdout(), Prompt: cmd.ErrOrStderr(),
+				Node:   args[0],
+				DryRun: f.options.DryRun,
+				Yes:    yes,
+				In:     cmd.InOrStdin(),
+				Out:    cmd.OutOrStdout(),
+				Prompt: cmd.ErrOrStderr(),
 			})
 		},
 	}

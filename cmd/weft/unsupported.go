@@ -13,7 +13,9 @@ import (
 
 func newSandbox() *cobra.Command {
 	return &cobra.Command{
-		Use: "sandbox", Short: "Run pods without a cluster (Linux only)", DisableFlagParsing: true,
+		Use:                "sandbox",
+		Short:              "Run pods without a cluster (Linux only)",
+		DisableFlagParsing: true,
 		RunE: func(*cobra.Command, []string) error {
 			return cli.Usagef("the sandbox needs Linux network namespaces; weft lint and weft explain -f work on this system")
 		},

@@ -23,7 +23,8 @@ import (
 // vmis returns the get vmis command.
 func (o *getOptions) vmis() *cobra.Command {
 	r := resource{
-		names: []string{"vmis", "vmi", "virtualmachineinstances", "vms", "vm", "virtualmachines"}, kind: "virtualmachineinstance.kubevirt.io",
+		names:   []string{"vmis", "vmi", "virtualmachineinstances", "vms", "vm", "virtualmachines"},
+		kind:    "virtualmachineinstance.kubevirt.io",
 		short:   "List KubeVirt VMs with their interfaces and addresses",
 		example: "  weft get vmis -A\n  weft get vmi web -o wide\n  weft get vmis --libvirt qemu:///system",
 		cluster: get.ListVMIs,

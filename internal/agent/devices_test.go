@@ -37,7 +37,9 @@ func (k *busyKubelet) Get(_ context.Context, req *podresourcesv1.GetPodResources
 	}
 	devices := []*podresourcesv1.ContainerDevices{{ResourceName: "ex.com/vf", DeviceIds: []string{"0000:03:02.1", "0000:03:02.0"}}}
 	return &podresourcesv1.GetPodResourcesResponse{PodResources: &podresourcesv1.PodResources{
-		Namespace: req.GetPodNamespace(), Name: req.GetPodName(), Containers: []*podresourcesv1.ContainerResources{{Name: "c", Devices: devices}},
+		Namespace:  req.GetPodNamespace(),
+		Name:       req.GetPodName(),
+		Containers: []*podresourcesv1.ContainerResources{{Name: "c", Devices: devices}},
 	}}, nil
 }
 

@@ -209,8 +209,10 @@ func (r *rig) planOf(ctx context.Context, conf []byte, pod string) (*plan.Plan, 
 	}
 	defer c.Close()
 	return c.Plan(ctx, protocol.PlanRequest{Conf: conf, Sandbox: plan.Sandbox{
-		ContainerID: "cid-" + pod, IfName: "eth0", Netns: r.netns,
-		Args: "K8S_POD_NAMESPACE=default;K8S_POD_NAME=" + pod + ";K8S_POD_UID=uid-" + pod,
+		ContainerID: "cid-" + pod,
+		IfName:      "eth0",
+		Netns:       r.netns,
+		Args:        "K8S_POD_NAMESPACE=default;K8S_POD_NAME=" + pod + ";K8S_POD_UID=uid-" + pod,
 	}}, func(plan.Need) plan.File { return plan.File{} })
 }
 

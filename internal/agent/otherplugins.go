@@ -73,8 +73,11 @@ func (a *Agent) listOtherPlugins(ctx context.Context) (all []string, err error) 
 	defer cancel()
 	var pods metav1.PartialObjectMetadataList
 	err = a.cluster.API().JSON().Do(ctx, rest.Request{
-		Method: http.MethodGet, Resource: rest.Pods(), Namespace: a.cfg.PodNamespace, MetadataOnly: true,
-		Query: url.Values{"labelSelector": {nodereport.AgentSelector}, "limit": {maxPeers}},
+		Method:       http.MethodGet,
+		Resource:     rest.Pods(),
+		Namespace:    a.cfg.PodNamespace,
+		MetadataOnly: true,
+		Query:        url.Values{"labelSelector": {nodereport.AgentSelector}, "limit": {maxPeers}},
 	}, &pods)
 	for i := range pods.Items {
 		if r := nodereport.Parse(pods.Items[i].Annotations); r != nil && r.BinDir == a.cfg.CNI.BinDir {

@@ -64,7 +64,12 @@ func newRig(t testing.TB) *rig {
 	netns := kerneltest.Netns(t).Path()
 	kerneltest.LoopbackUp(t)
 	r := &rig{
-		t: t, dir: dir, netns: netns, weft: binaries.Weft(t, "weft", "weft-agent", "weft-cni"), log: filepath.Join(dir, "calls.jsonl"), hold: filepath.Join(dir, "hold"),
+		t:      t,
+		dir:    dir,
+		netns:  netns,
+		weft:   binaries.Weft(t, "weft", "weft-agent", "weft-cni"),
+		log:    filepath.Join(dir, "calls.jsonl"),
+		hold:   filepath.Join(dir, "hold"),
 		server: kubetest.New(t, kubetest.WithTLS(), kubetest.WithToken(token)),
 	}
 	for _, d := range []string{r.hold, r.confDir(), filepath.Join(dir, "kubelet")} {

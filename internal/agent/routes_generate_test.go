@@ -20,13 +20,21 @@ type routeFamily struct {
 
 var (
 	routesIPv4 = routeFamily{
-		lan: "10.9.0.", secondLAN: "10.8.0.", wide: 24, narrow: 28, single: 32,
+		lan:          "10.9.0.",
+		secondLAN:    "10.8.0.",
+		wide:         24,
+		narrow:       28,
+		single:       32,
 		destinations: []string{"198.51.100.0/24", "198.51.0.0/16", "10.8.0.0/15", "0.0.0.0/0", "224.0.0.0/4", "224.0.0.0/3"},
 		otherHop:     "0.0.0.0",
 		peers:        []string{"10.9.0.14", "10.9.0.200", "10.8.0.14", "198.51.100.5", "198.51.7.5", "169.254.7.7", "239.255.255.250", "255.255.255.255"},
 	}
 	routesIPv6 = routeFamily{
-		lan: "fd09::", secondLAN: "fd08::", wide: 64, narrow: 124, single: 128,
+		lan:          "fd09::",
+		secondLAN:    "fd08::",
+		wide:         64,
+		narrow:       124,
+		single:       128,
 		destinations: []string{"2001:db8:1::/48", "2001:db8::/32", "fd08::/15", "::/0"},
 		otherHop:     "fe80::1",
 		peers:        []string{"fd09::e", "fd09::200", "fd08::e", "2001:db8:1::5", "2001:db8:2::5", "ff05::c"},

@@ -23,13 +23,18 @@ func newVMReporter(a *Agent, log *slog.Logger) *report.Reporter {
 	}
 	var counters *metrics.VMIs
 	r := report.New(report.Config{
-		Node: a.cfg.NodeName, API: a.cluster.API(), Mode: report.Mode(a.cfg.VMI.Mode), ObservedAddresses: a.cfg.VMI.ObservedAddresses,
-		Policy: vmistatus.Policy(a.cfg.VMI.Policy), Cache: podcache.New(a.cfg.VMI.PodCacheDir), Proc: a.cfg.VMI.ProcDir,
-		Pods:    func(uid string) (report.Pod, bool) { return launcherPod(a.cluster, uid) },
-		Times:   vmsource.Times{Slow: a.cfg.VMI.PollInterval},
-		Written: func(err error) { counters.Written(err) },
-		Event:   a.cluster.Events().Event,
-		Log:     log,
+		Node:              a.cfg.NodeName,
+		API:               a.cluster.API(),
+		Mode:              report.Mode(a.cfg.VMI.Mode),
+		ObservedAddresses: a.cfg.VMI.ObservedAddresses,
+		Policy:            vmistatus.Policy(a.cfg.VMI.Policy),
+		Cache:             podcache.New(a.cfg.VMI.PodCacheDir),
+		Proc:              a.cfg.VMI.ProcDir,
+		Pods:              func(uid string) (report.Pod, bool) { return launcherPod(a.cluster, uid) },
+		Times:             vmsource.Times{Slow: a.cfg.VMI.PollInterval},
+		Written:           func(err error) { counters.Written(err) },
+		Event:             a.cluster.Events().Event,
+		Log:               log,
 	})
 	counters = a.metrics.VMIs(r.Counts)
 	a.debug.VMIs = r
@@ -43,7 +48,11 @@ func launcherPod(cluster *informers.Cluster, uid string) (report.Pod, bool) {
 		return report.Pod{}, false
 	}
 	return report.Pod{
-		Namespace: p.Namespace, Name: p.Name, UID: p.UID, NetworkStatus: p.Annotations[plan.StatusAnnotation],
-		Ended: p.Terminal, Ending: p.Deleting,
+		Namespace:     p.Namespace,
+		Name:          p.Name,
+		UID:           p.UID,
+		NetworkStatus: p.Annotations[plan.StatusAnnotation],
+		Ended:         p.Terminal,
+		Ending:        p.Deleting,
 	}, true
 }

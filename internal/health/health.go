@@ -68,9 +68,11 @@ func (s *Server) Run(ctx context.Context) error {
 	close(s.ready)
 	return socket.ServeHTTP(ctx, listener, stopTime, &http.Server{
 		Handler:           s.handler(),
-		ReadHeaderTimeout: clientTime, WriteTimeout: answerTime, IdleTimeout: idleTime,
-		MaxHeaderBytes: 16 << 10,
-		ErrorLog:       slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
+		ReadHeaderTimeout: clientTime,
+		WriteTimeout:      answerTime,
+		IdleTimeout:       idleTime,
+		MaxHeaderBytes:    16 << 10,
+		ErrorLog:          slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
 	})
 }
 

@@ -84,7 +84,9 @@ func fromWeft(t *testing.T, conf string) (all [][]ipam.Address) {
 	}
 	c.Order = ipam.OrderLowest
 	allocator := lease.New(lease.Config{
-		Store: lease.NewMemory(), Node: "node", Log: slog.New(slog.DiscardHandler),
+		Store:   lease.NewMemory(),
+		Node:    "node",
+		Log:     slog.New(slog.DiscardHandler),
 		Journal: func() (string, error) { return "journal", nil },
 		Check:   func(lease.Holder, netip.Addr) (ipam.TokenState, error) { return ipam.TokenLive, nil },
 	})

@@ -23,9 +23,16 @@ func (c *Config) Request(ips, gateways []string, routers ...Router) (Request, er
 		return Request{}, errNoNode
 	}
 	r := Request{
-		Space: c.Space, Ranges: slices.Clone(c.Ranges), Order: c.Order, Sticky: c.Sticky, Whereabouts: c.Type == TypeWhereabouts,
-		Probe: c.Probe, Static: slices.Clone(c.Static), Routes: c.Routes, DNS: c.DNS,
-		ByNode: slices.ContainsFunc(slices.Concat(c.members...), member.selective),
+		Space:       c.Space,
+		Ranges:      slices.Clone(c.Ranges),
+		Order:       c.Order,
+		Sticky:      c.Sticky,
+		Whereabouts: c.Type == TypeWhereabouts,
+		Probe:       c.Probe,
+		Static:      slices.Clone(c.Static),
+		Routes:      c.Routes,
+		DNS:         c.DNS,
+		ByNode:      slices.ContainsFunc(slices.Concat(c.members...), member.selective),
 	}
 	if len(ips) > maxAddresses {
 		return Request{}, fmt.Errorf("requests %d addresses, at most %d are allowed", len(ips), maxAddresses)

@@ -68,6 +68,12 @@ func apiFailures() []testCase {
 
 func stopped() testCase {
 	return testCase{number: "API", variant: "refuses connections", multus: "gives up after 2.5 s", only: Kubeconfig, networks: new("neta"), conf: `"timeout":"2s"`, steps: []step{{
-		do: "the API server stops", act: func(r *Rig) { r.API.Stop() }, verb: "ADD", code: cnierr.TryLater, words: []string{"pod default/pod-a", "connection refused"}, calls: []string{}, timesOut: true,
+		do:       "the API server stops",
+		act:      func(r *Rig) { r.API.Stop() },
+		verb:     "ADD",
+		code:     cnierr.TryLater,
+		words:    []string{"pod default/pod-a", "connection refused"},
+		calls:    []string{},
+		timesOut: true,
 	}}}
 }

@@ -136,7 +136,9 @@ func claims() testCase {
 		pod: `{"spec":{"nodeName":"node-a","resourceClaims":[{"name":"net","resourceClaimTemplateName":"net"}]},` +
 			`"status":{"resourceClaimStatuses":[{"name":"net","resourceClaimName":"claim-a"}]}}`,
 		steps: []step{{
-			verb: "ADD", calls: []string{ok1, "pb ADD net1"}, gets: map[string]string{"pb ADD net1 deviceID": `"0000:03:02.0"`},
+			verb:  "ADD",
+			calls: []string{ok1, "pb ADD net1"},
+			gets:  map[string]string{"pb ADD net1 deviceID": `"0000:03:02.0"`},
 			requests: &[]string{
 				"get pods default/pod-a", "get network-attachment-definitions default/vf", "get resourceclaims default/claim-a",
 				"list resourceslices", "patch pods/status default/pod-a",
@@ -150,8 +152,11 @@ func claimMismatch() testCase {
 	c.variant = "resourceName that no claim provides"
 	c.resources = map[string]string{"default/vf": "single-gpu"}
 	c.steps = []step{{
-		verb: "ADD", calls: []string{ok1, "pb ADD net1"}, gets: map[string]string{"pb ADD net1 deviceID": ""},
-		warn: "gets no device", event: "QuestionableNetworks",
+		verb:  "ADD",
+		calls: []string{ok1, "pb ADD net1"},
+		gets:  map[string]string{"pb ADD net1 deviceID": ""},
+		warn:  "gets no device",
+		event: "QuestionableNetworks",
 	}}
 	c.multus = "the same, without a warning"
 	return c

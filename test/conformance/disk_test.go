@@ -227,7 +227,12 @@ func (d *disk) trace(t *testing.T, verb string, fail func(ptrace.Call) syscall.E
 		files = append(files, f)
 	}
 	out, err := ptrace.Run(t.Context(), ptrace.Command{
-		Path: cmd.Path, Args: cmd.Args, Env: cmd.Env, Dir: cmd.Dir, Files: files, Fail: fail,
+		Path:  cmd.Path,
+		Args:  cmd.Args,
+		Env:   cmd.Env,
+		Dir:   cmd.Dir,
+		Files: files,
+		Fail:  fail,
 	})
 	if err != nil {
 		t.Fatal(err)

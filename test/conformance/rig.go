@@ -74,8 +74,12 @@ func New(tb testing.TB, mode Mode) *Rig {
 	kerneltest.PrivateRun(tb)
 	weft := binaries.Weft(tb, "weft-cni", "weft-planner", "weft-planner-kube")
 	r := &Rig{
-		T: tb, Mode: mode, Dir: shortDir(tb), Bin: filepath.Join(weft, "weft-cni"),
-		Path: weft + ":" + binaries.Delegate(tb, Delegates()...), Conf: map[string]json.RawMessage{},
+		T:    tb,
+		Mode: mode,
+		Dir:  shortDir(tb),
+		Bin:  filepath.Join(weft, "weft-cni"),
+		Path: weft + ":" + binaries.Delegate(tb, Delegates()...),
+		Conf: map[string]json.RawMessage{},
 	}
 	r.Netns = r.At("netns")
 	r.Write("netns", "")

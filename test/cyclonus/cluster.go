@@ -121,8 +121,11 @@ func (c *cluster) probes() (all []probe) {
 		for j, to := range c.Pods {
 			for _, port := range to.Ports {
 				traffic := &matcher.Traffic{
-					Source: peer(from), Destination: peer(to), ResolvedPort: int(port.ContainerPort),
-					ResolvedPortName: port.Name, Protocol: port.Protocol,
+					Source:           peer(from),
+					Destination:      peer(to),
+					ResolvedPort:     int(port.ContainerPort),
+					ResolvedPortName: port.Name,
+					Protocol:         port.Protocol,
 				}
 				if i != j {
 					all = append(all, probe{i, j, strings.ToLower(string(port.Protocol)), port.ContainerPort, oracle.IsTrafficAllowed(traffic).IsAllowed()})

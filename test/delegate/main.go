@@ -113,9 +113,16 @@ func run() (status int, err error) {
 	}
 
 	e := event{
-		Command: command, ContainerID: os.Getenv("CNI_CONTAINERID"), IfName: os.Getenv("CNI_IFNAME"),
-		Netns: os.Getenv("CNI_NETNS"), Args: os.Getenv("CNI_ARGS"), Path: os.Getenv("CNI_PATH"),
-		Type: c.Type, Stdin: string(stdin), PID: os.Getpid(), T: time.Now().UnixNano(),
+		Command:     command,
+		ContainerID: os.Getenv("CNI_CONTAINERID"),
+		IfName:      os.Getenv("CNI_IFNAME"),
+		Netns:       os.Getenv("CNI_NETNS"),
+		Args:        os.Getenv("CNI_ARGS"),
+		Path:        os.Getenv("CNI_PATH"),
+		Type:        c.Type,
+		Stdin:       string(stdin),
+		PID:         os.Getpid(),
+		T:           time.Now().UnixNano(),
 	}
 	if c.Detail {
 		e.Env = environment()

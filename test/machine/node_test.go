@@ -56,7 +56,9 @@ func newNode(t *testing.T, dir string, plugins ...string) *node {
 	requireVM(t)
 	weft := binaries.Weft(t)
 	n := &node{
-		t: t, dir: dir, weft: filepath.Join(weft, "weft-cni"),
+		t:    t,
+		dir:  dir,
+		weft: filepath.Join(weft, "weft-cni"),
 		path: strings.Join(append([]string{weft, binaries.Plugins(t)}, plugins...), ":"),
 	}
 	n.conf = map[string]any{

@@ -20,7 +20,11 @@ func managedFields(object metav1.Object, manager string) []metav1.ManagedFieldsE
 	raw, _ := json.Marshal(fieldsOf(content))
 
 	entry := metav1.ManagedFieldsEntry{
-		Manager: manager, Operation: metav1.ManagedFieldsOperationUpdate, APIVersion: "v1", FieldsType: "FieldsV1", FieldsV1: &metav1.FieldsV1{},
+		Manager:    manager,
+		Operation:  metav1.ManagedFieldsOperationUpdate,
+		APIVersion: "v1",
+		FieldsType: "FieldsV1",
+		FieldsV1:   &metav1.FieldsV1{},
 	}
 	_ = entry.FieldsV1.UnmarshalJSON(raw) // only copies
 	return []metav1.ManagedFieldsEntry{entry}

@@ -196,7 +196,10 @@ func admit(t *testing.T, documents []string) (all []string) {
 			t.Fatal(err)
 		}
 		req := &admissionv1.AdmissionRequest{
-			Kind: metav1.GroupVersionKind(meta.GroupVersionKind()), Namespace: "shop", Operation: admissionv1.Create, Object: runtime.RawExtension{Raw: raw},
+			Kind:      metav1.GroupVersionKind(meta.GroupVersionKind()),
+			Namespace: "shop",
+			Operation: admissionv1.Create,
+			Object:    runtime.RawExtension{Raw: raw},
 		}
 		v := must(webhook.Validate(req, kinds))
 		for severity, messages := range map[rule.Severity][]string{rule.Fault: v.Errors, rule.Warning: v.Warnings} {

@@ -26,10 +26,14 @@ func WatchLeases(api *client.Client, node string, a *lease.Allocator, log *slog.
 	a.AwaitList()
 	var leases *watch.Cache[*lease.Lease, lease.Lease]
 	leases = watch.New(api, watch.Config[*lease.Lease, lease.Lease]{
-		What: "address leases of this node", Kind: v1alpha1.GroupVersion().WithKind(v1alpha1.LeaseKind), Resource: v1alpha1.LeaseResource,
-		Object: &lease.Lease{}, List: &v1alpha1.AddressLeaseList{}, Labels: lease.NodeLabel(node),
-		Trim:    func(l *lease.Lease) *lease.Lease { l.ManagedFields = nil; return l },
-		Changed: func(name types.NamespacedName, _, now *lease.Lease) { a.Observe(name.Name, now) },
+		What:     "address leases of this node",
+		Kind:     v1alpha1.GroupVersion().WithKind(v1alpha1.LeaseKind),
+		Resource: v1alpha1.LeaseResource,
+		Object:   &lease.Lease{},
+		List:     &v1alpha1.AddressLeaseList{},
+		Labels:   lease.NodeLabel(node),
+		Trim:     func(l *lease.Lease) *lease.Lease { l.ManagedFields = nil; return l },
+		Changed:  func(name types.NamespacedName, _, now *lease.Lease) { a.Observe(name.Name, now) },
 		// A lease that came and went before a list or between two watches causes no event, and nor does a
 		// restore of etcd.
 		Listed: func() { a.Listed(leases.All()) },

@@ -103,7 +103,10 @@ func start(t *testing.T, s *Server) func() {
 
 func TestAnswers(t *testing.T) {
 	web := Pod{
-		Namespace: "default", Name: "web", UID: "u1", Cached: true,
+		Namespace: "default",
+		Name:      "web",
+		UID:       "u1",
+		Cached:    true,
 		Sandboxes: []Sandbox{{ContainerID: "c1", Interface: "eth0", Created: now, Finished: true, Attachments: []Attachment{
 			{Network: "default/neta", Interface: "net1", MAC: "02:00:00:00:00:01", Addresses: []string{"10.0.0.2/24"}, Plugins: []string{"macvlan"}, Phase: PhaseDone, Since: now},
 			{Network: "default/netb", Interface: "net2", Phase: PhasePlanned},
@@ -112,8 +115,10 @@ func TestAnswers(t *testing.T) {
 	}
 	v := &view{
 		node: Node{
-			Name: "n1", Conf: Conf{Path: "/etc/cni/net.d/00-weft.conflist", Fault: "no primary"}, Counts: Counts{Pods: 2, HalfDone: 1},
-			Paths: Paths{StateDir: "/var/lib/weft"},
+			Name:   "n1",
+			Conf:   Conf{Path: "/etc/cni/net.d/00-weft.conflist", Fault: "no primary"},
+			Counts: Counts{Pods: 2, HalfDone: 1},
+			Paths:  Paths{StateDir: "/var/lib/weft"},
 		},
 		pods:     []Pod{web, {Namespace: "other", Name: "db"}},
 		networks: []Network{{Namespace: "default", Name: "neta", Types: []string{"macvlan"}, IPAM: []string{"static"}, Pods: 1}, {Namespace: "other", Name: "b", Gone: true}},
@@ -161,7 +166,10 @@ func check(t *testing.T, what string, got any, err error, want any) {
 func TestExplain(t *testing.T) {
 	whole := plan.Output{
 		Plan: &plan.Plan{Attachments: []plan.Attachment{{
-			Network: "default/neta", IfName: "net1", DeviceID: "0000:01", Gateways: []netip.Addr{netip.MustParseAddr("10.0.0.1")},
+			Network:       "default/neta",
+			IfName:        "net1",
+			DeviceID:      "0000:01",
+			Gateways:      []netip.Addr{netip.MustParseAddr("10.0.0.1")},
 			Conf:          netconf.Network{Plugins: []netconf.Plugin{{Type: "macvlan", IPAM: "static", Conf: []byte(`{"secret":"x"}`)}, {Type: "tuning"}}},
 			RuntimeConfig: map[string]json.RawMessage{"ips": json.RawMessage(`["10.0.0.2/24"]`)},
 		}}},
@@ -171,10 +179,16 @@ func TestExplain(t *testing.T) {
 	wantWhole := Plan{
 		Decisions: []plan.Decision{{Attachment: -1, Subject: "device", Value: "v", Reason: "r", Object: "o", Field: "f"}},
 		Attachments: []Planned{{
-			Network: "default/neta", Interface: "net1", Plugins: []string{"macvlan", "tuning"}, IPAM: []string{"static"},
-			RuntimeConfig: map[string]json.RawMessage{"ips": json.RawMessage(`["10.0.0.2/24"]`)}, Gateways: []string{"10.0.0.1"}, Device: "0000:01",
+			Network:       "default/neta",
+			Interface:     "net1",
+			Plugins:       []string{"macvlan", "tuning"},
+			IPAM:          []string{"static"},
+			RuntimeConfig: map[string]json.RawMessage{"ips": json.RawMessage(`["10.0.0.2/24"]`)},
+			Gateways:      []string{"10.0.0.1"},
+			Device:        "0000:01",
 		}},
-		Faults: []Fault{}, Warnings: whole.Warnings,
+		Faults:   []Fault{},
+		Warnings: whole.Warnings,
 	}
 	none := func(faults ...Fault) Plan {
 		return Plan{Decisions: []plan.Decision{}, Attachments: []Planned{}, Faults: faults, Warnings: []cnierr.Warning{}}

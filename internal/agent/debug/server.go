@@ -59,8 +59,14 @@ type Server struct {
 // New returns a server for the socket at path, whose directory must exist when Run is called.
 func New(path string, view View, log *slog.Logger) *Server {
 	return &Server{
-		path: path, view: view, log: log, ready: make(chan struct{}), limit: MaxAnswer,
-		uid: uint32(os.Geteuid()), now: time.Now, Flush: func(context.Context) {},
+		path:  path,
+		view:  view,
+		log:   log,
+		ready: make(chan struct{}),
+		limit: MaxAnswer,
+		uid:   uint32(os.Geteuid()),
+		now:   time.Now,
+		Flush: func(context.Context) {},
 	}
 }
 
@@ -78,9 +84,12 @@ func (s *Server) Run(ctx context.Context) error {
 	close(s.ready)
 	return socket.ServeHTTP(ctx, l, drainTimeout, &http.Server{
 		Handler:           s.handler(),
-		ReadHeaderTimeout: headTimeout, ReadTimeout: headTimeout, WriteTimeout: answerTimeout, IdleTimeout: idleTimeout,
-		MaxHeaderBytes: maxRequest,
-		ErrorLog:       slog.NewLogLogger(s.log.Handler(), slog.LevelWarn),
+		ReadHeaderTimeout: headTimeout,
+		ReadTimeout:       headTimeout,
+		WriteTimeout:      answerTimeout,
+		IdleTimeout:       idleTimeout,
+		MaxHeaderBytes:    maxRequest,
+		ErrorLog:          slog.NewLogLogger(s.log.Handler(), slog.LevelWarn),
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			return context.WithValue(ctx, peerKey{}, s.authorize(c.(*socket.Conn)))
 		},

@@ -33,13 +33,18 @@ func (l vmList) Record(_ context.Context, namespace, name string) (json.RawMessa
 
 func aVM(namespace, name string) snapshot.VM {
 	return snapshot.VM{
-		Namespace: namespace, Name: name, State: "running", Agent: "connected", Read: now,
+		Namespace: namespace,
+		Name:      name,
+		State:     "running",
+		Agent:     "connected",
+		Read:      now,
 		Interfaces: []snapshot.Interface{{
 			Interface: vmistatus.Interface{Name: "default", IP: "10.0.0.5", IPs: []string{"10.0.0.5"}},
 			Values:    []vmistatus.Value{{Field: "ipAddresses", Value: "10.0.0.5", Source: "pod-cache", Rule: "pod-alone"}},
 			Rejected:  []vmistatus.Value{},
 		}},
-		Warnings: []vmistatus.Warning{{Code: "stale-agent", Text: "old"}}, Differs: []string{"default: the status lacks it"},
+		Warnings: []vmistatus.Warning{{Code: "stale-agent", Text: "old"}},
+		Differs:  []string{"default: the status lacks it"},
 	}
 }
 

@@ -57,8 +57,10 @@ func (v *View) podsByNetwork() map[string]map[string]bool {
 
 func network(n *informers.NAD) debug.Network {
 	d := debug.Network{
-		Namespace: n.Namespace, Name: n.Name,
-		Resource: strings.TrimSpace(n.Annotations[plan.ResourceNameAnnotation]), Problem: n.Broken,
+		Namespace: n.Namespace,
+		Name:      n.Name,
+		Resource:  strings.TrimSpace(n.Annotations[plan.ResourceNameAnnotation]),
+		Problem:   n.Broken,
 	}
 	var s validate.Summary
 	switch {

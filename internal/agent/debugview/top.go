@@ -15,9 +15,12 @@ import (
 // Top returns the node's recent activity.
 func (v *View) Top() debug.Top {
 	t := debug.Top{
-		Slots: v.slotUsage(), Records: counts(v.Records.Counts().ByState()),
-		Orphans: counts(v.Applier.CleanupCounts()), Plugs: counts(v.Applier.HotPlugCounts()),
-		Calls: v.Recent.Calls(), Faults: v.Recent.Failures(),
+		Slots:   v.slotUsage(),
+		Records: counts(v.Records.Counts().ByState()),
+		Orphans: counts(v.Applier.CleanupCounts()),
+		Plugs:   counts(v.Applier.HotPlugCounts()),
+		Calls:   v.Recent.Calls(),
+		Faults:  v.Recent.Failures(),
 	}
 	t.Attachments, t.Progress = attachmentProgress(v.Records.Sandboxes())
 	for _, r := range v.Applier.Retries() {
@@ -65,8 +68,14 @@ func attachmentProgress(sandboxes []*recordwatch.Sandbox) ([]debug.Count, []debu
 				continue
 			}
 			m := debug.Progress{
-				Namespace: s.PodNamespace, Pod: s.PodName, Interface: a.Interface, Network: a.Network, Phase: a.Phase, Since: a.Since,
-				Device: a.Device, Dead: s.Dead,
+				Namespace: s.PodNamespace,
+				Pod:       s.PodName,
+				Interface: a.Interface,
+				Network:   a.Network,
+				Phase:     a.Phase,
+				Since:     a.Since,
+				Device:    a.Device,
+				Dead:      s.Dead,
 			}
 			if i < len(s.Steps) && a.Phase != debug.PhaseDone {
 				m.Plugin = s.Steps[i].Plugin

@@ -46,8 +46,13 @@ status: {phase: Succeeded}
 	store, err := state.New(log, device.SRIOV)
 	require.NoError(t, err)
 	store.Put(device.Allocation{
-		DeviceName: "vf", Manager: device.SRIOV, PreparedDevice: sriov.Device{Driver: "iavf"}, Pool: "fast",
-		PodUID: "u2", ClaimUID: "c1", Claim: types.NamespacedName{Namespace: "default", Name: "net"},
+		DeviceName:     "vf",
+		Manager:        device.SRIOV,
+		PreparedDevice: sriov.Device{Driver: "iavf"},
+		Pool:           "fast",
+		PodUID:         "u2",
+		ClaimUID:       "c1",
+		Claim:          types.NamespacedName{Namespace: "default", Name: "net"},
 	})
 
 	host := kerneltest.NewHost()

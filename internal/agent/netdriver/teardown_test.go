@@ -60,7 +60,8 @@ func (f *fakeRecords) set(all ...*recordwatch.Sandbox) {
 
 func sandboxRecord(id string, undoing bool) *recordwatch.Sandbox {
 	return &recordwatch.Sandbox{Undoing: undoing, Sandbox: &record.Sandbox{
-		Key: journal.Key(id + "-eth0"), Body: record.Body{Sandbox: plan.Sandbox{ContainerID: id}},
+		Key:  journal.Key(id + "-eth0"),
+		Body: record.Body{Sandbox: plan.Sandbox{ContainerID: id}},
 	}}
 }
 

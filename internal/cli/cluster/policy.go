@@ -48,7 +48,9 @@ func Unenforced(ctx context.Context, api rest.Finder, pod *corev1.Pod, agent *Ag
 	}
 	const slack = 2 * time.Minute // the agent repeats the event once per window
 	events, err := rest.List[corev1.Event](ctx, api, rest.Query{
-		Resource: rest.Events(), Namespace: pod.Namespace, Fields: "involvedObject.uid=" + string(pod.UID) + ",reason=" + string(cause.PolicyNotEnforced),
+		Resource:  rest.Events(),
+		Namespace: pod.Namespace,
+		Fields:    "involvedObject.uid=" + string(pod.UID) + ",reason=" + string(cause.PolicyNotEnforced),
 	})
 	var all nodereport.UnenforcedPods
 	for _, e := range events {

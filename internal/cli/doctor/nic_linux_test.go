@@ -62,8 +62,18 @@ func TestDescribeNIC(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := &doctor.NIC{
-		Interface: "ens1f0", PCIAddress: "0000:03:00.0", Driver: functionOf(t, c).Driver, DriverVersion: "5.6.0-k", SwitchMode: "unknown", IOMMU: true,
-		State: "up", MTU: 1500, TotalVFs: 8, NumVFs: 2, Problems: []string{}, VFs: []doctor.NICVF{
+		Interface:     "ens1f0",
+		PCIAddress:    "0000:03:00.0",
+		Driver:        functionOf(t, c).Driver,
+		DriverVersion: "5.6.0-k",
+		SwitchMode:    "unknown",
+		IOMMU:         true,
+		State:         "up",
+		MTU:           1500,
+		TotalVFs:      8,
+		NumVFs:        2,
+		Problems:      []string{},
+		VFs: []doctor.NICVF{
 			{ID: 0, PCIAddress: "0000:03:10.0", Interface: "ens1f0v0", IOMMUGroup: "17"}, {ID: 1, PCIAddress: "0000:03:10.2", Interface: "ens1f0v1", VLAN: 7, QoS: 3},
 		},
 	}

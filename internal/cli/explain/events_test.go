@@ -157,8 +157,11 @@ func TestHostLinkOfAPodsOnlyNetworkIsDown(t *testing.T) {
 	require.NoError(t, err)
 	defer api.Close()
 	down := rest.Event{
-		About: rest.PodReference("default", "only", "only"), Reason: "HostLinkDown", Message: "the node's link eth1 is down",
-		Detail: cause.Detail{Cause: cause.HostLinkDown, Network: "default/lan", Interface: "eth0"}, Time: time.Now(),
+		About:   rest.PodReference("default", "only", "only"),
+		Reason:  "HostLinkDown",
+		Message: "the node's link eth1 is down",
+		Detail:  cause.Detail{Cause: cause.HostLinkDown, Network: "default/lan", Interface: "eth0"},
+		Time:    time.Now(),
 	}
 	require.NoError(t, api.CreateEvent(t.Context(), &down))
 

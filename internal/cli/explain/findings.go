@@ -26,7 +26,9 @@ func (d *Diagnosis) checkAddressless(warnings []lint.Finding) {
 	for _, f := range warnings {
 		if f.Rule == r.ID {
 			d.fail(&Failure{
-				Cause: cause.Misconfigured, Rule: r.ID, Message: describe(f),
+				Cause:   cause.Misconfigured,
+				Rule:    r.ID,
+				Message: describe(f),
 				Remedy: r.Remedy + "; then recreate the pod. " +
 					"If it is intended, add " + string(r.ID) + " to the annotation " + rule.IgnoreAnnotation + " of " + f.Object,
 			})

@@ -188,8 +188,12 @@ func Devices(ctx context.Context, api lister) (*DeviceList, error) {
 				continue // belongs to another driver
 			}
 			list.Devices = append(list.Devices, OfferedDevice{
-				Node: s.Spec.NodeName, Pool: pool, Name: d.Name, Manager: manager, Driver: s.Spec.Driver,
-				Claim: taken[deviceKey(s.Spec.Driver, s.Spec.Pool.Name, d.Name)],
+				Node:    s.Spec.NodeName,
+				Pool:    pool,
+				Name:    d.Name,
+				Manager: manager,
+				Driver:  s.Spec.Driver,
+				Claim:   taken[deviceKey(s.Spec.Driver, s.Spec.Pool.Name, d.Name)],
 			})
 		}
 	}

@@ -65,7 +65,9 @@ func ListNodes(ctx context.Context, api rest.Finder, r Request) (output.Result, 
 	}
 	names := Keep(r, &l.Nodes, func(n Node) string { return n.Name })
 	return output.Result{
-		Value: l, Names: names, Notes: l.Unseen,
+		Value: l,
+		Names: names,
+		Notes: l.Unseen,
 		Table: func(w io.Writer) error { return output.Table(w, narrow(l.rows(), 2)) },
 		Wide:  func(w io.Writer) error { return output.Table(w, l.rows()) },
 	}, nil

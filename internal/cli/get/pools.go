@@ -63,7 +63,9 @@ func ListPools(ctx context.Context, api rest.Finder, r Request) (output.Result, 
 		return output.Result{}, err
 	}
 	return output.Result{
-		Value: l, Notes: l.Unseen, Names: slices.Compact(Keep(r, &l.Pools, func(p Pool) string { return p.Name })),
+		Value: l,
+		Notes: l.Unseen,
+		Names: slices.Compact(Keep(r, &l.Pools, func(p Pool) string { return p.Name })),
 		Table: func(w io.Writer) error { return output.Table(w, narrow(l.rows(), 1)) },
 		Wide:  func(w io.Writer) error { return output.Table(w, l.rows()) },
 	}, nil
@@ -102,8 +104,15 @@ func (l *PoolList) add(n Network) {
 		for _, r := range c.Pools() {
 			size := exactSize(r.Usable)
 			l.Pools = append(l.Pools, Pool{
-				Namespace: n.Namespace, Name: n.Name, Space: c.Space, Order: c.Order,
-				Range: r.Subnet, Nodes: r.Nodes, Usable: append(ipam.Set{}, r.Usable...), Size: size, Free: size,
+				Namespace: n.Namespace,
+				Name:      n.Name,
+				Space:     c.Space,
+				Order:     c.Order,
+				Range:     r.Subnet,
+				Nodes:     r.Nodes,
+				Usable:    append(ipam.Set{}, r.Usable...),
+				Size:      size,
+				Free:      size,
 			})
 		}
 	}

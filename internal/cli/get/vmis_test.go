@@ -28,7 +28,10 @@ import (
 // Problems appear in the wide table and in explain, and make the VM not OK.
 func TestVMIRemarks(t *testing.T) {
 	m := snapshot.VM{
-		Namespace: "ns", Name: "web", State: "running", Agent: "silent",
+		Namespace: "ns",
+		Name:      "web",
+		State:     "running",
+		Agent:     "silent",
 		Interfaces: []snapshot.Interface{{
 			Interface: vmistatus.Interface{Name: "default", IP: "10.0.0.5", IPs: []string{"10.0.0.5"}, InterfaceName: "eth0"},
 			Values:    []vmistatus.Value{{Field: "ipAddresses", Value: "10.0.0.5", Source: "guest-agent", Rule: "guest-alone"}},

@@ -59,16 +59,18 @@ func whereaboutsGuard() guard {
 		rule: admissionv1.RuleWithOperations{
 			Operations: []admissionv1.OperationType{admissionv1.Create, admissionv1.Update},
 			Rule: admissionv1.Rule{
-				APIGroups: []string{whereaboutsGroup}, APIVersions: []string{"*"},
-				Resources: []string{"ippools", "overlappingrangeipreservations"},
+				APIGroups:   []string{whereaboutsGroup},
+				APIVersions: []string{"*"},
+				Resources:   []string{"ippools", "overlappingrangeipreservations"},
 			},
 		},
 		allow: fmt.Sprintf("request.?options.?fieldManager.orValue('') == '%s'", exportManager),
 		message: "whereabouts was stopped by weft ipam import; " +
 			"if this persists, finish the import or export, and check that this node's agent has ipam.takeOverWhereabouts",
 		probe: rest.Request{
-			Resource: reservations(), Namespace: metav1.NamespaceSystem,
-			Body: newReservation(metav1.NamespaceSystem, "weft-probe", podInterface{Pod: "weft/probe"}),
+			Resource:  reservations(),
+			Namespace: metav1.NamespaceSystem,
+			Body:      newReservation(metav1.NamespaceSystem, "weft-probe", podInterface{Pod: "weft/probe"}),
 		},
 	}
 }

@@ -62,8 +62,12 @@ func deviceSelectors(parent *yaml.Node) (all []validate.Selector) {
 func request(n *yaml.Node) validate.Request {
 	count, _ := strconv.ParseInt(textAt(n, "count"), 10, 64)
 	return validate.Request{
-		Name: textAt(n, "name"), DeviceClassName: textAt(n, "deviceClassName"), Selectors: deviceSelectors(n),
-		AllocationMode: textAt(n, "allocationMode"), Count: count, AdminAccess: textAt(n, "adminAccess") == "true",
+		Name:            textAt(n, "name"),
+		DeviceClassName: textAt(n, "deviceClassName"),
+		Selectors:       deviceSelectors(n),
+		AllocationMode:  textAt(n, "allocationMode"),
+		Count:           count,
+		AdminAccess:     textAt(n, "adminAccess") == "true",
 	}
 }
 

@@ -25,7 +25,8 @@ import (
 // parallel to w.driverObjects, with nil for a configuration.
 func (w *World) driverCluster() (cluster *validate.Cluster, claims []*validate.Claim, found []Finding) {
 	cluster = &validate.Cluster{
-		Drivers: []string{v2alpha1.DefaultDriverName}, Classes: map[string]validate.Spec{},
+		Drivers:   []string{v2alpha1.DefaultDriverName},
+		Classes:   map[string]validate.Spec{},
 		Isolation: ipamnet.Isolation{Enabled: w.conf.NamespaceIsolation, Global: w.conf.GlobalNamespaces},
 	}
 	if w.live == nil {

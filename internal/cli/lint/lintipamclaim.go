@@ -42,8 +42,11 @@ func (c ipamClaim) unusable(field, format string, args ...any) []Finding {
 func (w *World) addIPAMClaim(o manifests.Object) (object string) {
 	meta := child(o.Node, "metadata")
 	c := ipamClaim{
-		namespace: cmp.Or(textAt(meta, "namespace"), w.Set.Namespace, "default"), name: textAt(meta, "name"),
-		network: textAt(o.Node, "spec", "network"), iface: textAt(o.Node, "spec", "interface"), source: o,
+		namespace: cmp.Or(textAt(meta, "namespace"), w.Set.Namespace, "default"),
+		name:      textAt(meta, "name"),
+		network:   textAt(o.Node, "spec", "network"),
+		iface:     textAt(o.Node, "spec", "interface"),
+		source:    o,
 	}
 	keys := keyChecker{Object: o, name: c.object(), metaPath: []string{"metadata", "annotations"}, known: []string{ipam.ClaimAnnotation}}
 	for key := range pairs(child(meta, "annotations")) {

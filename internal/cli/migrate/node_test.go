@@ -294,7 +294,9 @@ func TestMigrateExplicitPaths(t *testing.T) {
 	h.scratch("c2")
 	h.Write("copy/daemon.json", `{"multusNamespace":"multus"}`)
 	c := Node(t.Context(), Options{
-		Options: doctor.Options{Root: h.Dir, ConfDir: "/etc/cni/net.d", BinDir: "/opt/cni/bin"}, CNIDir: "/var/lib/cni/multus", DaemonConf: "/copy/daemon.json",
+		Options:    doctor.Options{Root: h.Dir, ConfDir: "/etc/cni/net.d", BinDir: "/opt/cni/bin"},
+		CNIDir:     "/var/lib/cni/multus",
+		DaemonConf: "/copy/daemon.json",
 	})
 	doctortest.Expect(t, c, "ok multus records: 2 files", `warn multus keys: file /copy/daemon.json: multusNamespace: is "multus"`)
 	i := slices.IndexFunc(c.Checks, func(c doctor.Check) bool { return c.Field == "multusNamespace" })

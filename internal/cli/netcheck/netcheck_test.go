@@ -78,8 +78,10 @@ func TestReport(t *testing.T) {
 					for _, ip := range []string{"192.0.2.3", a} { // only two probe pods make a conflict for a
 						if i == 1 && strings.Contains(statuses[i], ip) {
 							_ = api.CreateEvent(t.Context(), &rest.Event{
-								About: rest.PodReference("default", pod.Meta.Name, pod.Meta.UID), Reason: "QuestionableNetworks", Message: "taken by a printer",
-								Detail: cause.Detail{Cause: cause.AddressInUse, Address: ip},
+								About:   rest.PodReference("default", pod.Meta.Name, pod.Meta.UID),
+								Reason:  "QuestionableNetworks",
+								Message: "taken by a printer",
+								Detail:  cause.Detail{Cause: cause.AddressInUse, Address: ip},
 							})
 						}
 					}

@@ -73,8 +73,10 @@ func writeManifests(set *manifests.Set) error {
 	}
 	for _, n := range set.NADs {
 		list.Items = append(list.Items, object{
-			APIVersion: "k8s.cni.cncf.io/v1", Kind: "NetworkAttachmentDefinition", Spec: spec{n.Config},
-			Metadata: metadata{n.Ref.Namespace, n.Ref.Name, "", n.Annotations()},
+			APIVersion: "k8s.cni.cncf.io/v1",
+			Kind:       "NetworkAttachmentDefinition",
+			Spec:       spec{n.Config},
+			Metadata:   metadata{n.Ref.Namespace, n.Ref.Name, "", n.Annotations()},
 		})
 	}
 

@@ -65,8 +65,11 @@ func newRuntime(dir string, binDirs []string, stderr io.Writer) (*runtime, error
 		return nil, fmt.Errorf("read conf: %w", err)
 	}
 	return &runtime{
-		cni: libcni.NewCNIConfigWithCacheDir(binDirs, cacheDir, &loggingExec{log: stderr}), loopback: loopback, network: network,
-		networks: files.networks(network), errs: files.errs,
+		cni:      libcni.NewCNIConfigWithCacheDir(binDirs, cacheDir, &loggingExec{log: stderr}),
+		loopback: loopback,
+		network:  network,
+		networks: files.networks(network),
+		errs:     files.errs,
 	}, nil
 }
 
@@ -128,7 +131,9 @@ func (s podSandbox) call(ifName string) *libcni.RuntimeConf {
 		uid = fmt.Sprintf("%s-%s-%s-%s-%s", s.id[:8], s.id[8:12], s.id[12:16], s.id[16:20], s.id[20:32])
 	}
 	return &libcni.RuntimeConf{
-		ContainerID: s.id, NetNS: s.netns, IfName: ifName,
+		ContainerID: s.id,
+		NetNS:       s.netns,
+		IfName:      ifName,
 		Args: [][2]string{
 			{"IgnoreUnknown", "1"},
 			{"K8S_POD_NAMESPACE", s.pod.Namespace},

@@ -29,8 +29,12 @@ func busyNode() *debug.TopAnswer {
 	return &debug.TopAnswer{
 		Head: debug.Head{Version: 1, Node: "worker-1", Now: at},
 		State: debug.Node{
-			Name: "worker-1", Ready: true, Started: ago(5 * time.Hour), Versions: debug.Versions{Agent: "v0.2.0"},
-			Conditions: []debug.Condition{{Name: "cachesSynced", OK: true}}, Counts: debug.Counts{PendingStatus: 1, Quarantined: 2},
+			Name:       "worker-1",
+			Ready:      true,
+			Started:    ago(5 * time.Hour),
+			Versions:   debug.Versions{Agent: "v0.2.0"},
+			Conditions: []debug.Condition{{Name: "cachesSynced", OK: true}},
+			Counts:     debug.Counts{PendingStatus: 1, Quarantined: 2},
 		},
 		Top: debug.Top{
 			Slots:       debug.Slots{Limit: 8, Kept: 2, InUse: 3, Waiting: 4, WaitingUrgent: 1},

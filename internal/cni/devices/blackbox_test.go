@@ -177,8 +177,11 @@ func (n *node) calls() []call {
 			n.t.Fatal(err)
 		}
 		all = append(all, call{
-			What: e.Type + " " + e.Command + " " + e.IfName, DeviceID: conf.DeviceID, PCIBusID: conf.PCIBusID,
-			Capability: conf.RuntimeConfig.DeviceID, InfoFile: conf.RuntimeConfig.CNIDeviceInfoFile,
+			What:       e.Type + " " + e.Command + " " + e.IfName,
+			DeviceID:   conf.DeviceID,
+			PCIBusID:   conf.PCIBusID,
+			Capability: conf.RuntimeConfig.DeviceID,
+			InfoFile:   conf.RuntimeConfig.CNIDeviceInfoFile,
 		})
 	}
 	if err := os.Remove(n.file("calls")); err != nil && !os.IsNotExist(err) {

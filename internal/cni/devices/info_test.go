@@ -28,7 +28,8 @@ func attachment(dir string) (*netconf.Conf, plan.Attachment) {
 	conf := netconf.Defaults()
 	conf.DeviceInfoDir = dir
 	return conf, plan.Attachment{
-		ResourceName: "ex.com/vf", DeviceID: "pci/0000:03:02.0",
+		ResourceName:  "ex.com/vf",
+		DeviceID:      "pci/0000:03:02.0",
 		RuntimeConfig: map[string]json.RawMessage{devices.InfoCapability: netconf.String(dir + "/cni/f")},
 	}
 }

@@ -120,7 +120,9 @@ func (p *planner) flatFile(a *addressing, plugin netconf.Plugin) (data []byte, o
 		return nil, false
 	case path != "":
 		p.warnings = append(p.warnings, cnierr.Warning{
-			Object: a.object, Field: a.prefix + field, Text: cnierr.Quote(path) + " does not exist, so no defaults apply",
+			Object: a.object,
+			Field:  a.prefix + field,
+			Text:   cnierr.Quote(path) + " does not exist, so no defaults apply",
 		})
 	}
 	return file.Data, true

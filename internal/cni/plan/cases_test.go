@@ -165,8 +165,9 @@ func TestAllErrorsAtOnce(t *testing.T) {
 
 func TestAllInputsAreRequestedAtOnce(t *testing.T) {
 	f := fixture{
-		conf: `"clusterNetwork":"cn","defaultNetworks":["/etc/x.conf","d2"],"auxiliaryCNIChainName":"aux"`,
-		def:  "netk", networks: "neta,other/netb,neta",
+		conf:     `"clusterNetwork":"cn","defaultNetworks":["/etc/x.conf","d2"],"auxiliaryCNIChainName":"aux"`,
+		def:      "netk",
+		networks: "neta,other/netb,neta",
 	}
 	out, err := plan.Make(f.input(t))
 	if err != nil {

@@ -71,8 +71,11 @@ func (p *planner) chooseLink(d *draft, nad NAD) (cnierr.Code, error) {
 
 	if p.in.Explain {
 		p.decide(d.from, Decision{
-			Subject: SubjectHostLink, Value: name, Object: "NetworkAttachmentDefinition " + d.Network, Field: hostLinkField,
-			Reason: "the matching link replaces " + key,
+			Subject: SubjectHostLink,
+			Value:   name,
+			Object:  "NetworkAttachmentDefinition " + d.Network,
+			Field:   hostLinkField,
+			Reason:  "the matching link replaces " + key,
 		})
 	}
 	return 0, nil

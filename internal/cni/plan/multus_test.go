@@ -36,9 +36,11 @@ func TestResourceWithoutDevices(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := fixture{
-				conf: fmt.Sprintf(`"strict":%t,%s`, tt.strict, delegatesPA), networks: "neta",
-				nads: map[string]string{"default/neta": tt.config}, resources: map[string]string{"default/neta": tt.resource},
-				devices: map[string][]string{"ex.com/vf": nil},
+				conf:      fmt.Sprintf(`"strict":%t,%s`, tt.strict, delegatesPA),
+				networks:  "neta",
+				nads:      map[string]string{"default/neta": tt.config},
+				resources: map[string]string{"default/neta": tt.resource},
+				devices:   map[string][]string{"ex.com/vf": nil},
 			}
 			if tt.err != "" {
 				_, err := f.make(t)

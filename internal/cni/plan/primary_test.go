@@ -28,9 +28,11 @@ func TestOnlyPodsWithOtherNetworksKeepThePrimary(t *testing.T) {
 		"a replaced primary": {networks: "lan", primary: "lan", want: "null"},
 	} {
 		out, err := plan.Make(plan.Input{
-			Conf: conf, Sandbox: plan.Sandbox{ContainerID: "c", IfName: "eth0"}, Reserved: tt.claimed,
-			Pod:  &plan.Pod{Namespace: "ns", Name: "p", Annotations: map[string]string{plan.NetworksAnnotation: tt.networks, plan.DefaultNetworkAnnotation: tt.primary}},
-			NADs: map[plan.NADRef]plan.NAD{{Namespace: "ns", Name: "lan"}: plan.NewNAD(`{"cniVersion":"1.0.0","type":"macvlan"}`, nil)},
+			Conf:     conf,
+			Sandbox:  plan.Sandbox{ContainerID: "c", IfName: "eth0"},
+			Reserved: tt.claimed,
+			Pod:      &plan.Pod{Namespace: "ns", Name: "p", Annotations: map[string]string{plan.NetworksAnnotation: tt.networks, plan.DefaultNetworkAnnotation: tt.primary}},
+			NADs:     map[plan.NADRef]plan.NAD{{Namespace: "ns", Name: "lan"}: plan.NewNAD(`{"cniVersion":"1.0.0","type":"macvlan"}`, nil)},
 		})
 		if err != nil {
 			t.Fatalf("%s: got the error %v, want none", name, err)

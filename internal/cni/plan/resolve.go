@@ -136,7 +136,12 @@ func (p *planner) add(from string, r *resolved, e *selection.Element) {
 	conf.Plugins = slices.Clone(conf.Plugins) // edit changes them per draft
 	p.drafts = append(p.drafts, draft{
 		Attachment: Attachment{Network: r.label, Conf: conf, Default: len(p.drafts) == 0},
-		from:       from, request: e, nad: r.nad, ok: r.ok, resource: r.resource, addressing: r.addressing,
+		from:       from,
+		request:    e,
+		nad:        r.nad,
+		ok:         r.ok,
+		resource:   r.resource,
+		addressing: r.addressing,
 	})
 	p.explainNetwork(&p.drafts[len(p.drafts)-1], r)
 }
@@ -289,7 +294,9 @@ func (p *planner) applyDefaults(r *resolved, name, object, prefix string) {
 	p.resolveIPAM(r, object, prefix)
 	if n.PluginsIgnored {
 		p.warnings = append(p.warnings, cnierr.Warning{
-			Object: object, Field: prefix + "plugins", Text: `is ignored, because "type" is also set; remove "type" to run the list`,
+			Object: object,
+			Field:  prefix + "plugins",
+			Text:   `is ignored, because "type" is also set; remove "type" to run the list`,
 		})
 	}
 }

@@ -75,8 +75,10 @@ func (re *request) hold(ctx context.Context, size int) error {
 			object = re.ref().String()
 		}
 		return &cnierr.Error{
-			Code: cnierr.TryLater, Object: object,
-			Text: "timed out waiting for memory: the agent is busy with other pods' large network configurations; the kubelet will retry", Err: err,
+			Code:   cnierr.TryLater,
+			Object: object,
+			Text:   "timed out waiting for memory: the agent is busy with other pods' large network configurations; the kubelet will retry",
+			Err:    err,
 		}
 	}
 	re.held = size

@@ -51,7 +51,8 @@ func sharing(known bool, asked string) shared {
 	s.nads = map[plan.NADRef]plan.NAD{}
 	pad := func(name string, size int) {
 		s.nads[plan.NADRef{Namespace: "default", Name: name}] = plan.NAD{
-			Found: true, Config: `{"cniVersion":"1.0.0","type":"pb","pad":"` + strings.Repeat("x", size) + `"}`,
+			Found:  true,
+			Config: `{"cniVersion":"1.0.0","type":"pb","pad":"` + strings.Repeat("x", size) + `"}`,
 		}
 	}
 	pad("small", 100)

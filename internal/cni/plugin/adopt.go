@@ -50,7 +50,11 @@ func (h *handler) adopt(ctx context.Context, req apply.Request) (apply.Response,
 
 	pod := add.Sandbox.Pod()
 	return apply.Response{Outcome: apply.Done}, h.begin(rec.Begin, req.PodUID, record.Body{
-		Host: hostID(), ConfName: add.Conf.Name, Plugged: true, Adopted: true, Taken: []json.RawMessage{add.Result},
-		Plan: plan.Plan{PodNamespace: pod.Namespace, PodName: pod.Name, PodUID: req.PodUID, Attachments: []plan.Attachment{add.Attachment.Attachment}},
+		Host:     hostID(),
+		ConfName: add.Conf.Name,
+		Plugged:  true,
+		Adopted:  true,
+		Taken:    []json.RawMessage{add.Result},
+		Plan:     plan.Plan{PodNamespace: pod.Namespace, PodName: pod.Name, PodUID: req.PodUID, Attachments: []plan.Attachment{add.Attachment.Attachment}},
 	})
 }

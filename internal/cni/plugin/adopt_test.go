@@ -27,8 +27,10 @@ func (f *fixture) startWithoutWeft() string {
 		f.t.Fatal(err)
 	}
 	_, err = libcni.NewCNIConfigWithCacheDir(filepath.SplitList(f.path), f.dir, nil).AddNetworkList(f.t.Context(), list, &libcni.RuntimeConf{
-		ContainerID: "cid1", IfName: "eth0", NetNS: f.netns,
-		Args: [][2]string{{"IgnoreUnknown", "1"}, {"K8S_POD_NAMESPACE", "default"}, {"K8S_POD_NAME", "pod-a"}, {"K8S_POD_UID", "uid-1"}},
+		ContainerID: "cid1",
+		IfName:      "eth0",
+		NetNS:       f.netns,
+		Args:        [][2]string{{"IgnoreUnknown", "1"}, {"K8S_POD_NAMESPACE", "default"}, {"K8S_POD_NAME", "pod-a"}, {"K8S_POD_UID", "uid-1"}},
 	})
 	if err != nil {
 		f.t.Fatal(err)

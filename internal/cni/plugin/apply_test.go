@@ -48,7 +48,12 @@ func (f *fixture) results() string { return filepath.Join(f.dir, "results") }
 func (f *fixture) applyCommand(task apply.Task) *exec.Cmd {
 	f.t.Helper()
 	return f.applyCommandFor(apply.Request{
-		Version: apply.Version, Task: task, Conf: []byte(f.json(f.conf)), Key: "cid1-eth0", Begun: f.begun(), ResultsDir: f.results(),
+		Version:    apply.Version,
+		Task:       task,
+		Conf:       []byte(f.json(f.conf)),
+		Key:        "cid1-eth0",
+		Begun:      f.begun(),
+		ResultsDir: f.results(),
 	})
 }
 
@@ -157,7 +162,11 @@ func TestALivingPodIsNoOrphan(t *testing.T) {
 	})
 	t.Run("another sandbox has reused the key", func(t *testing.T) {
 		f.wantOutcome(f.applyCommandFor(apply.Request{
-			Version: apply.Version, Task: apply.Undo, Conf: []byte(f.json(f.conf)), Key: "cid1-eth0", Begun: f.begun().Add(-time.Second),
+			Version: apply.Version,
+			Task:    apply.Undo,
+			Conf:    []byte(f.json(f.conf)),
+			Key:     "cid1-eth0",
+			Begun:   f.begun().Add(-time.Second),
 		}), apply.Gone)
 	})
 	f.wantCalls()

@@ -76,8 +76,12 @@ func TestUsage(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var stdout, stderr bytes.Buffer
 			code := Main(Process{
-				Args: c.args, Version: func() string { return "v1.2.3" }, Getenv: func(string) string { return "" },
-				Stdin: strings.NewReader(""), Stdout: &stdout, Stderr: &stderr,
+				Args:    c.args,
+				Version: func() string { return "v1.2.3" },
+				Getenv:  func(string) string { return "" },
+				Stdin:   strings.NewReader(""),
+				Stdout:  &stdout,
+				Stderr:  &stderr,
 			})
 			assert.Equal(t, c.code, code)
 			assert.Contains(t, stdout.String(), c.stdout)
@@ -94,8 +98,11 @@ func TestUsage(t *testing.T) {
 	// Arguments from a runtime are ignored.
 	var stdout bytes.Buffer
 	code := Main(Process{
-		Args: []string{"bogus"}, Getenv: func(k string) string { return map[string]string{"CNI_COMMAND": "VERSION"}[k] },
-		Stdin: strings.NewReader(""), Stdout: &stdout, Stderr: &stdout,
+		Args:   []string{"bogus"},
+		Getenv: func(k string) string { return map[string]string{"CNI_COMMAND": "VERSION"}[k] },
+		Stdin:  strings.NewReader(""),
+		Stdout: &stdout,
+		Stderr: &stdout,
 	})
 	if code != 0 || !strings.Contains(stdout.String(), "supportedVersions") {
 		t.Errorf("VERSION with an argument: exit %d, %s", code, &stdout)

@@ -25,7 +25,12 @@ import (
 // runWithShortCleanup makes the test binary a weft-cni whose DEL has 3 seconds.
 func runWithShortCleanup() int {
 	return plugin.Main(plugin.Process{
-		Args: os.Args[1:], Getenv: os.Getenv, Environ: os.Environ(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
+		Args:    os.Args[1:],
+		Getenv:  os.Getenv,
+		Environ: os.Environ(),
+		Stdin:   os.Stdin,
+		Stdout:  os.Stdout,
+		Stderr:  os.Stderr,
 	}.WithCleanupTimeout(3 * time.Second))
 }
 

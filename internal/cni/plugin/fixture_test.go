@@ -57,7 +57,9 @@ func newFixture(t *testing.T) *fixture {
 	weft := binaries.Weft(t, "weft-cni", "weft-planner", "weft-planner-kube")
 	dir := t.TempDir()
 	f := &fixture{
-		t: t, bin: filepath.Join(weft, "weft-cni"), dir: dir,
+		t:         t,
+		bin:       filepath.Join(weft, "weft-cni"),
+		dir:       dir,
 		path:      weft + ":" + binaries.Delegate(t, "pa", "pb", "pc", "netf"),
 		state:     filepath.Join(dir, "state"),
 		log:       filepath.Join(dir, "calls.jsonl"),

@@ -68,7 +68,9 @@ func primaryError(err error) error {
 		return nil
 	}
 	return &cnierr.Error{
-		Code: cnierr.Routes, Object: "primary network", Err: err,
-		Text: "cannot keep its routes: " + err.Error() + "; keepPrimaryRoutes: false turns this step off",
+		Code:   cnierr.Routes,
+		Object: "primary network",
+		Err:    err,
+		Text:   "cannot keep its routes: " + err.Error() + "; keepPrimaryRoutes: false turns this step off",
 	}
 }

@@ -33,7 +33,12 @@ func (f *realFixture) lost(ifName string) apply.Lost {
 func (f *realFixture) repair(lost apply.Lost, want apply.Outcome, failure string) {
 	f.t.Helper()
 	res := f.wantOutcome(f.applyCommandFor(apply.Request{
-		Version: apply.Version, Task: apply.Repair, Conf: []byte(f.json(f.conf)), Key: "cid1-eth0", Begun: f.begun(), Lost: lost,
+		Version: apply.Version,
+		Task:    apply.Repair,
+		Conf:    []byte(f.json(f.conf)),
+		Key:     "cid1-eth0",
+		Begun:   f.begun(),
+		Lost:    lost,
 	}), want)
 	if got := strings.Join(res.Failed, "; "); (got == "") != (failure == "") || !strings.Contains(got, failure) {
 		f.t.Fatalf("the repair of %s failed with %q, want %q", lost.IfName, got, failure)

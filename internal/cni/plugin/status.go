@@ -68,7 +68,9 @@ func (h *handler) cmdStatus(ctx context.Context) ([]byte, error) {
 	primary := p.Attachments[0]
 
 	err = h.runner.Status(ctx, delegate.Call{
-		Network: h.withoutWhereabouts(primary.Conf), RuntimeConfig: primary.RuntimeConfig, Path: h.path(),
+		Network:       h.withoutWhereabouts(primary.Conf),
+		RuntimeConfig: primary.RuntimeConfig,
+		Path:          h.path(),
 	})
 	if err != nil && ctx.Err() != nil {
 		return nil, cnierr.New(cnierr.Unavailable, "network "+primary.Network, "", "STATUS timed out after %s", statusTimeout)

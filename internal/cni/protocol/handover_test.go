@@ -18,8 +18,12 @@ import (
 // Client and server stay compatible with the recorded version 1 handover.
 func TestRecordedHandover(t *testing.T) {
 	body := HandoverRequest{
-		Conf: []byte(recordedConf), Sandbox: recordedRequest().Sandbox,
-		PodNamespace: "shop", PodName: "web", PodUID: recordedUID, IfNames: []string{"eth0", "data0"},
+		Conf:         []byte(recordedConf),
+		Sandbox:      recordedRequest().Sandbox,
+		PodNamespace: "shop",
+		PodName:      "web",
+		PodUID:       recordedUID,
+		IfNames:      []string{"eth0", "data0"},
 	}
 	want := Request{Version: 1, RequestID: "0c6f53c1-eth0/handover", Verb: "handover", Handover: &body}
 	var seen []Request

@@ -22,8 +22,10 @@ func largeResponse(n, size int) Response {
 	p := &plan.Plan{PodName: `"attachments":[]`, Warnings: []cnierr.Warning{{Text: `a "<b>" "attachments":[]`}}}
 	for i := range n {
 		p.Attachments = append(p.Attachments, plan.Attachment{
-			Network: fmt.Sprint("net", i), Args: "K=<&>", RuntimeConfig: map[string]json.RawMessage{"a": json.RawMessage(`{"attachments":[]}`)},
-			Conf: netconf.Network{Name: "n", Plugins: []netconf.Plugin{{Type: "pb", Conf: conf}}},
+			Network:       fmt.Sprint("net", i),
+			Args:          "K=<&>",
+			RuntimeConfig: map[string]json.RawMessage{"a": json.RawMessage(`{"attachments":[]}`)},
+			Conf:          netconf.Network{Name: "n", Plugins: []netconf.Plugin{{Type: "pb", Conf: conf}}},
 		})
 	}
 	return Response{Version: 1, RequestID: "r", Plan: p, Report: true}

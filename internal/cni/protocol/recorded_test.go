@@ -45,8 +45,11 @@ func recordedRequest() PlanRequest {
 	return PlanRequest{
 		Conf: []byte(recordedConf),
 		Sandbox: plan.Sandbox{
-			ContainerID: "0c6f53c1", IfName: "eth0", Netns: "/var/run/netns/cni-1", Path: "/opt/cni/bin",
-			Args: "K8S_POD_INFRA_CONTAINER_ID=0c6f53c1;K8S_POD_UID=" + recordedUID + ";IgnoreUnknown=1;K8S_POD_NAMESPACE=shop;K8S_POD_NAME=web",
+			ContainerID: "0c6f53c1",
+			IfName:      "eth0",
+			Netns:       "/var/run/netns/cni-1",
+			Path:        "/opt/cni/bin",
+			Args:        "K8S_POD_INFRA_CONTAINER_ID=0c6f53c1;K8S_POD_UID=" + recordedUID + ";IgnoreUnknown=1;K8S_POD_NAMESPACE=shop;K8S_POD_NAME=web",
 		},
 		Annotations: map[string]string{plan.NetworksAnnotation: "<given by the runtime>"},
 	}
@@ -80,7 +83,9 @@ func recordedPlan() *plan.Plan {
 		return p
 	}
 	return &plan.Plan{
-		PodNamespace: "shop", PodName: "web", PodUID: recordedUID,
+		PodNamespace: "shop",
+		PodName:      "web",
+		PodUID:       recordedUID,
 		Attachments: []plan.Attachment{
 			{
 				Network: "main", IfName: "eth0", Default: true, Args: recordedArgs,

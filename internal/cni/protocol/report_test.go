@@ -21,8 +21,11 @@ import (
 // recordedReport is the content of report.request.
 func recordedReport() ReportRequest {
 	return ReportRequest{
-		Conf: []byte(recordedConf), Sandbox: recordedRequest().Sandbox,
-		PodNamespace: "shop", PodName: "web", PodUID: recordedUID,
+		Conf:         []byte(recordedConf),
+		Sandbox:      recordedRequest().Sandbox,
+		PodNamespace: "shop",
+		PodName:      "web",
+		PodUID:       recordedUID,
 		Attachments: []ReportAttachment{
 			{
 				Network: "main", IfName: "eth0", Default: true, CNIVersion: "1.0.0",

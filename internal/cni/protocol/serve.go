@@ -123,7 +123,8 @@ func write(w io.Writer, res Response) error {
 	err := writeResponse(w, res)
 	if errors.Is(err, ErrTooLarge) {
 		return Write(w, Response{Version: res.Version, RequestID: res.RequestID, Error: &Error{
-			Code: uint(cnierr.Config), Msg: "planner response: " + ErrTooLarge.Error(),
+			Code: uint(cnierr.Config),
+			Msg:  "planner response: " + ErrTooLarge.Error(),
 		}})
 	}
 	return err

@@ -131,8 +131,9 @@ func FuzzDecode(f *testing.F) {
 // Attachments imported from Multus count as attempted without any phase.
 func TestDecodeTakenOver(t *testing.T) {
 	body, err := json.Marshal(record.Body{
-		Scratch: "/multus", Taken: []json.RawMessage{json.RawMessage(`{"a":1}`), nil},
-		Plan: plan.Plan{Attachments: []plan.Attachment{{IfName: "eth0"}, {IfName: "net1"}, {IfName: "net2"}}},
+		Scratch: "/multus",
+		Taken:   []json.RawMessage{json.RawMessage(`{"a":1}`), nil},
+		Plan:    plan.Plan{Attachments: []plan.Attachment{{IfName: "eth0"}, {IfName: "net1"}, {IfName: "net2"}}},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -255,7 +255,12 @@ func TestOldKubernetes(t *testing.T) {
 // row adds an allocation under a driver name.
 func (r *rig) row(driver string) (key device.Key) {
 	a := device.Allocation{
-		DeviceName: "dummy0", Manager: device.Dummy, Pool: "fast", ClaimUID: "c", Driver: driver, PreparedDevice: devicetest.Device{ID: "dummy0"},
+		DeviceName:     "dummy0",
+		Manager:        device.Dummy,
+		Pool:           "fast",
+		ClaimUID:       "c",
+		Driver:         driver,
+		PreparedDevice: devicetest.Device{ID: "dummy0"},
 	}
 	r.store.Put(a)
 	return a.Key()

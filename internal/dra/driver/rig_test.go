@@ -111,8 +111,10 @@ func start(t *testing.T) *rig {
 func newRig(t *testing.T) *rig {
 	t.Helper()
 	r := &rig{
-		t: t, kubelet: kubelettest.Start(t), dir: t.TempDir(),
-		client: kubelettest.API(node),
+		t:       t,
+		kubelet: kubelettest.Start(t),
+		dir:     t.TempDir(),
+		client:  kubelettest.API(node),
 	}
 	r.version("37")
 	return r
@@ -132,8 +134,14 @@ func (r *rig) run() {
 	m := &manager{wake: make(chan struct{}, 1)}
 	r.store = store
 	r.driver = driver.New(driver.Config{
-		Node: node, StateDir: r.dir, KubeletDir: r.kubelet.Dir(), Client: r.client, Store: store,
-		Allocations: r, Agent: r, Log: slog.New(slog.DiscardHandler),
+		Node:        node,
+		StateDir:    r.dir,
+		KubeletDir:  r.kubelet.Dir(),
+		Client:      r.client,
+		Store:       store,
+		Allocations: r,
+		Agent:       r,
+		Log:         slog.New(slog.DiscardHandler),
 	})
 	r.driver.Connect([]driver.Kind{{Manager: m, Configure: m.configure}}, r, r)
 	ctx, cancel := context.WithCancel(context.Background())

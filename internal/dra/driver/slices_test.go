@@ -34,8 +34,10 @@ func TestDeletedSlicesShow(t *testing.T) {
 		slice := &resourceapi.ResourceSlice{
 			ObjectMeta: metav1.ObjectMeta{Name: "s"},
 			Spec: resourceapi.ResourceSliceSpec{
-				Driver: name, NodeName: new("n1"), Pool: resourceapi.ResourcePool{Name: "n1/fast"},
-				Devices: []resourceapi.Device{{Name: "dummy0"}},
+				Driver:   name,
+				NodeName: new("n1"),
+				Pool:     resourceapi.ResourcePool{Name: "n1/fast"},
+				Devices:  []resourceapi.Device{{Name: "dummy0"}},
 			},
 		}
 		client := kubelettest.API("n1", slice)

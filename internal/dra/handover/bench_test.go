@@ -64,12 +64,21 @@ func (r *real) hangPrepares(t testing.TB) {
 	log := slog.New(slog.DiscardHandler)
 	api := dead{taken: make(chan struct{}, prepares)}
 	dummies := dummy.New(dummy.Config{
-		Spec: v2alpha1.DummyConfig{Enabled: true, Count: prepares}, Kernel: kerneltest.NewHost(), Log: log,
+		Spec:   v2alpha1.DummyConfig{Enabled: true, Count: prepares},
+		Kernel: kerneltest.NewHost(),
+		Log:    log,
 	})
 	claims, err := claim.New(claim.Config{
-		Pools: plainPools{},
-		Node:  "n1", Driver: driver, StateDir: t.TempDir(), Managers: map[device.ManagerType]device.Manager{device.Dummy: dummies},
-		Store: r.store, API: api, Events: api, Handover: r.h, Log: log,
+		Pools:    plainPools{},
+		Node:     "n1",
+		Driver:   driver,
+		StateDir: t.TempDir(),
+		Managers: map[device.ManagerType]device.Manager{device.Dummy: dummies},
+		Store:    r.store,
+		API:      api,
+		Events:   api,
+		Handover: r.h,
+		Log:      log,
 	})
 	check(t, err)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -102,7 +111,10 @@ func dummyClaim(i int, driver string) *resourceapi.ResourceClaim {
 		Status: resourceapi.ResourceClaimStatus{
 			Allocation: &resourceapi.AllocationResult{Devices: resourceapi.DeviceAllocationResult{
 				Results: []resourceapi.DeviceRequestAllocationResult{{
-					Request: "net", Driver: driver, Pool: "n1/dummies", Device: fmt.Sprint("dummy", i),
+					Request: "net",
+					Driver:  driver,
+					Pool:    "n1/dummies",
+					Device:  fmt.Sprint("dummy", i),
 				}},
 			}},
 			ReservedFor: []resourceapi.ResourceClaimConsumerReference{{Resource: "pods", Name: fmt.Sprint("busy", i), UID: types.UID(fmt.Sprint("uid-pod", i))}},
@@ -197,7 +209,11 @@ func newBare(b *testing.B, r *real) *bare {
 	id, err := r.kernel.NamespaceID(path)
 	check(b, err)
 	m := &bare{
-		r: r, ns: kernel.Namespace{Path: path, ID: id}, fd: open(b, path), here: handleIn(b, own), there: handleIn(b, path),
+		r:     r,
+		ns:    kernel.Namespace{Path: path, ID: id},
+		fd:    open(b, path),
+		here:  handleIn(b, own),
+		there: handleIn(b, path),
 		links: make([]netlink.Link, benchLinks),
 	}
 	m.find(b)

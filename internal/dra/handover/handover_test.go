@@ -70,7 +70,11 @@ func newRig(t *testing.T) *rig {
 func (r *rig) open() {
 	r.t.Helper()
 	h, err := handover.New(handover.Config{
-		StateDir: r.dir, Managers: r.managers, Store: r.store, Kernel: r.kernel, Log: slog.New(slog.DiscardHandler),
+		StateDir: r.dir,
+		Managers: r.managers,
+		Store:    r.store,
+		Kernel:   r.kernel,
+		Log:      slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		r.t.Fatal(err)
@@ -111,8 +115,14 @@ func (r *rig) prepare(kind device.ManagerType, text, claim, pod string, config v
 		r.t.Fatal(err)
 	}
 	r.store.Put(device.Allocation{
-		DeviceName: dev.Name(), Manager: kind, PreparedDevice: dev, Pool: "pool",
-		PodUID: types.UID(pod), ClaimUID: types.UID(claim), Config: config, Saved: saved,
+		DeviceName:     dev.Name(),
+		Manager:        kind,
+		PreparedDevice: dev,
+		Pool:           "pool",
+		PodUID:         types.UID(pod),
+		ClaimUID:       types.UID(claim),
+		Config:         config,
+		Saved:          saved,
 	})
 }
 

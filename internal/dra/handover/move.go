@@ -119,9 +119,17 @@ func linkOf(m device.Manager, row device.Allocation, link kernel.Link) (record.L
 		original.MAC = nil // the PF enforces the claim's MAC until Free
 	}
 	return record.Link{
-		ClaimUID: string(row.ClaimUID), Pool: row.Pool, Device: row.DeviceName, ShareID: row.ShareID,
-		Manager: string(row.Manager), Dev: dev, Saved: row.Saved,
-		PCI: link.PCI, Index: link.Index, Home: original, PodName: podName(m, row),
+		ClaimUID: string(row.ClaimUID),
+		Pool:     row.Pool,
+		Device:   row.DeviceName,
+		ShareID:  row.ShareID,
+		Manager:  string(row.Manager),
+		Dev:      dev,
+		Saved:    row.Saved,
+		PCI:      link.PCI,
+		Index:    link.Index,
+		Home:     original,
+		PodName:  podName(m, row),
 	}, nil
 }
 

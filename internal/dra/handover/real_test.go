@@ -132,14 +132,23 @@ func newReal(t testing.TB, count int) *real {
 		_, err := w.Setup(t.Context(), d, v2alpha1.DeviceConfig{}, nil)
 		check(t, err)
 		row := device.Allocation{
-			DeviceName: d.ID, Manager: "wire", PreparedDevice: d, Pool: "pool",
-			PodUID: "p1", ClaimUID: types.UID(fmt.Sprint("c", i)), Config: v2alpha1.DeviceConfig{PodIfName: fmt.Sprint("net", i)},
+			DeviceName:     d.ID,
+			Manager:        "wire",
+			PreparedDevice: d,
+			Pool:           "pool",
+			PodUID:         "p1",
+			ClaimUID:       types.UID(fmt.Sprint("c", i)),
+			Config:         v2alpha1.DeviceConfig{PodIfName: fmt.Sprint("net", i)},
 		}
 		r.rows = append(r.rows, row)
 		r.store.Put(row)
 	}
 	r.config = handover.Config{
-		StateDir: t.TempDir(), Managers: map[device.ManagerType]device.Manager{"wire": w}, Store: r.store, Kernel: machine, Log: log,
+		StateDir:  t.TempDir(),
+		Managers:  map[device.ManagerType]device.Manager{"wire": w},
+		Store:     r.store,
+		Kernel:    machine,
+		Log:       log,
 		Migrating: func(string) (bool, bool) { return r.migrating.Load(), true },
 	}
 	r.h, err = handover.New(r.config)

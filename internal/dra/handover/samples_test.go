@@ -41,12 +41,20 @@ func TestRecordOfVersion1(t *testing.T) {
 	must(t, json.Unmarshal(state.Intents[0].Body, &body))
 	returned := kernel.LinkState{Name: "ens1f0v0", MAC: net.HardwareAddr{0x02, 0x00, 0xa6, 0x29, 0xa2, 0x6d}, MTU: 1500}
 	if diff := cmp.Diff(record.Handover{
-		PodUID: "p1", SandboxID: "0c6f53c1", Namespace: kernel.Namespace{Path: "/run/netns/0c6f53c1", ID: 4026531841},
+		PodUID:    "p1",
+		SandboxID: "0c6f53c1",
+		Namespace: kernel.Namespace{Path: "/run/netns/0c6f53c1", ID: 4026531841},
 		Links: []record.Link{{
-			ClaimUID: "11111111-2222-3333-4444-555555555555", Pool: "pool", Device: "0000-03-10-0", Manager: "sr-iov",
-			Dev:   json.RawMessage(`{"Addr":"0000:03:10.0","Driver":"igbvf","Vendor":"0x8086","DeviceID":"0x10ca","PFName":"ens1f0","VFID":0,"KernelIfaceName":"ens1f0v0"}`),
-			Saved: json.RawMessage(`{"pf":"0000:03:00.0","link":{"name":"ens1f0v0","mac":"AgCmKaJt","mtu":1500}}`),
-			PCI:   "0000:03:10.0", Index: 3, Home: returned, PodName: "sriov0",
+			ClaimUID: "11111111-2222-3333-4444-555555555555",
+			Pool:     "pool",
+			Device:   "0000-03-10-0",
+			Manager:  "sr-iov",
+			Dev:      json.RawMessage(`{"Addr":"0000:03:10.0","Driver":"igbvf","Vendor":"0x8086","DeviceID":"0x10ca","PFName":"ens1f0","VFID":0,"KernelIfaceName":"ens1f0v0"}`),
+			Saved:    json.RawMessage(`{"pf":"0000:03:00.0","link":{"name":"ens1f0v0","mac":"AgCmKaJt","mtu":1500}}`),
+			PCI:      "0000:03:10.0",
+			Index:    3,
+			Home:     returned,
+			PodName:  "sriov0",
 		}},
 	}, body); diff != "" {
 		t.Error(diff)

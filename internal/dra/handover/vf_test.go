@@ -91,12 +91,22 @@ func newVFs(t *testing.T) (r *real, pf pci.Function, addrs []pci.Addr) {
 		dev, err = manager.Setup(t.Context(), dev, config, saved)
 		check(t, err)
 		store.Put(device.Allocation{
-			DeviceName: dev.Name(), Manager: device.SRIOV, PreparedDevice: dev, Pool: "pool", PodUID: "p1",
-			ClaimUID: types.UID(fmt.Sprint("c", i)), Config: config, Saved: saved,
+			DeviceName:     dev.Name(),
+			Manager:        device.SRIOV,
+			PreparedDevice: dev,
+			Pool:           "pool",
+			PodUID:         "p1",
+			ClaimUID:       types.UID(fmt.Sprint("c", i)),
+			Config:         config,
+			Saved:          saved,
 		})
 	}
 	h, err := handover.New(handover.Config{
-		StateDir: t.TempDir(), Managers: map[device.ManagerType]device.Manager{device.SRIOV: manager}, Store: store, Kernel: machine, Log: log,
+		StateDir: t.TempDir(),
+		Managers: map[device.ManagerType]device.Manager{device.SRIOV: manager},
+		Store:    store,
+		Kernel:   machine,
+		Log:      log,
 	})
 	check(t, err)
 	t.Cleanup(func() { check(t, h.Close()) })

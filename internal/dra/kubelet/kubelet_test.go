@@ -82,13 +82,25 @@ func start(t *testing.T, edit func(*kubelet.Config)) *rig {
 		t.Fatal(err)
 	}
 	rig := &rig{
-		t: t, dir: dir, plugin: plugin{make(chan types.UID, 1)}, statuses: make(chan kubelet.Status, 1000),
-		client: kubelettest.API(node),
+		t:        t,
+		dir:      dir,
+		plugin:   plugin{make(chan types.UID, 1)},
+		statuses: make(chan kubelet.Status, 1000),
+		client:   kubelettest.API(node),
 	}
 	cfg := kubelet.Config{
-		Driver: driver, Node: node, Dir: dir, Boot: "b02c5a1e", Client: rig.client, Plugin: rig.plugin,
-		Interval: time.Millisecond, Timeout: time.Minute, MaxAttempts: 3, Slow: 10 * time.Millisecond, Check: 5 * time.Millisecond,
-		Report: func(s kubelet.Status) { rig.statuses <- s },
+		Driver:      driver,
+		Node:        node,
+		Dir:         dir,
+		Boot:        "b02c5a1e",
+		Client:      rig.client,
+		Plugin:      rig.plugin,
+		Interval:    time.Millisecond,
+		Timeout:     time.Minute,
+		MaxAttempts: 3,
+		Slow:        10 * time.Millisecond,
+		Check:       5 * time.Millisecond,
+		Report:      func(s kubelet.Status) { rig.statuses <- s },
 	}
 	if edit != nil {
 		edit(&cfg)

@@ -20,8 +20,14 @@ import (
 
 func vf(name string) devicetest.Device {
 	return devicetest.Device{
-		ID: name, Kind: device.SRIOV, Addr: "0000:03:00." + name, Driver: "mlx5_core", Vendor: "0x15b3", DeviceID: "0x101e",
-		PFName: "ens1f0", KernelIfaceName: "ens1f0v" + name,
+		ID:              name,
+		Kind:            device.SRIOV,
+		Addr:            "0000:03:00." + name,
+		Driver:          "mlx5_core",
+		Vendor:          "0x15b3",
+		DeviceID:        "0x101e",
+		PFName:          "ens1f0",
+		KernelIfaceName: "ens1f0v" + name,
 	}
 }
 
@@ -204,8 +210,10 @@ func TestAssignProperties(t *testing.T) {
 	poolName := rapid.SampledFrom([]string{"a", "b", "c"})
 	dev := rapid.Custom(func(t *rapid.T) devicetest.Device {
 		return devicetest.Device{
-			ID: name.Draw(t, "name"), Kind: rapid.SampledFrom([]device.ManagerType{device.SRIOV, device.Dummy}).Draw(t, "kind"),
-			PFName: rapid.SampledFrom([]string{"", "x"}).Draw(t, "pf"), Driver: rapid.SampledFrom([]string{"", "y"}).Draw(t, "driver"),
+			ID:     name.Draw(t, "name"),
+			Kind:   rapid.SampledFrom([]device.ManagerType{device.SRIOV, device.Dummy}).Draw(t, "kind"),
+			PFName: rapid.SampledFrom([]string{"", "x"}).Draw(t, "pf"),
+			Driver: rapid.SampledFrom([]string{"", "y"}).Draw(t, "driver"),
 		}
 	})
 	some := func(values ...string) *rapid.Generator[[]string] {
@@ -216,7 +224,8 @@ func TestAssignProperties(t *testing.T) {
 		if rapid.IntRange(0, 3).Draw(t, "filtered") > 0 {
 			p.Filter = &v2alpha1.DeviceFilter{
 				DeviceManagers: some("sr-iov", "dummy").Draw(t, "managers"),
-				PFNames:        some("", "x").Draw(t, "pfs"), Drivers: some("y", "z").Draw(t, "drivers"),
+				PFNames:        some("", "x").Draw(t, "pfs"),
+				Drivers:        some("y", "z").Draw(t, "drivers"),
 			}
 		}
 		return p

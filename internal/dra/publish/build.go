@@ -102,8 +102,13 @@ func Build(
 			continue
 		}
 		p := poolBuilder{
-			config: c, name: name, limits: limits, held: held, unusable: unusable, overlaps: overlapping,
-			before: attributesOf(before.Pools[slicePool]),
+			config:   c,
+			name:     name,
+			limits:   limits,
+			held:     held,
+			unusable: unusable,
+			overlaps: overlapping,
+			before:   attributesOf(before.Pools[slicePool]),
 		}
 		out.Pools[slicePool] = resourceslice.Pool{Slices: split(p.devices(assigned.Pools[name]))}
 		problems = append(problems, p.problems...)
@@ -237,7 +242,9 @@ func assignmentProblems(a pool.Assignment) []Problem {
 	}
 	for _, c := range a.Conflicts {
 		problems = append(problems, Problem{
-			Kind: Conflict, Pool: c.Pool, Device: c.Device,
+			Kind:   Conflict,
+			Pool:   c.Pool,
+			Device: c.Device,
 			Reason: fmt.Sprintf("it matches the filters of several pools: %q; make the filters disjoint", c.Pools),
 		})
 	}

@@ -73,7 +73,8 @@ func TestThroughTheController(t *testing.T) {
 	var controller *resourceslice.Controller
 	handedOn := make(chan struct{}, 10)
 	p := New(Options{
-		Store: store, Log: slog.New(slog.DiscardHandler),
+		Store: store,
+		Log:   slog.New(slog.DiscardHandler),
 		Publish: func(ctx context.Context, r resourceslice.DriverResources) error { // as the plugin helper does
 			defer func() { handedOn <- struct{}{} }()
 			if controller != nil {
@@ -82,8 +83,10 @@ func TestThroughTheController(t *testing.T) {
 			}
 			var err error
 			controller, err = resourceslice.StartController(ctx, resourceslice.Options{
-				DriverName: driver, KubeClient: client, Resources: &r,
-				Owner: &resourceslice.Owner{APIVersion: "v1", Kind: "Node", Name: "n1", UID: "u1"},
+				DriverName: driver,
+				KubeClient: client,
+				Resources:  &r,
+				Owner:      &resourceslice.Owner{APIVersion: "v1", Kind: "Node", Name: "n1", UID: "u1"},
 				ErrorHandler: func(_ context.Context, err error, msg string) {
 					if ctx.Err() == nil {
 						t.Errorf("controller: %s: %v", msg, err)

@@ -55,7 +55,8 @@ func newLimits(driver string) limits {
 	const number, build = `(0|[1-9][0-9]*)`, `[0-9A-Za-z-]+`
 	const pre = `(` + number + `|[0-9]*[A-Za-z-][0-9A-Za-z-]*)`
 	return limits{
-		driver: driver, names: map[resourceapi.QualifiedName]string{},
+		driver: driver,
+		names:  map[resourceapi.QualifiedName]string{},
 		semver: regexp.MustCompile(`^` + number + `\.` + number + `\.` + number + `(-` + pre + `(\.` + pre + `)*)?(\+` + build + `(\.` + build + `)*)?$`),
 	}
 }

@@ -199,8 +199,11 @@ func TestAnyDevices(t *testing.T) {
 		for range rapid.IntRange(0, 3).Draw(t, "allocations") {
 			d := dev.Draw(t, "prepared")
 			rows = append(rows, device.Allocation{
-				DeviceName: d.ID, Manager: d.Kind, PreparedDevice: d, Pool: rapid.SampledFrom([]string{"", "p", "q"}).Draw(t, "of"),
-				Driver: rapid.SampledFrom([]string{c.Driver, c.Driver, "former.example.com"}).Draw(t, "by"),
+				DeviceName:     d.ID,
+				Manager:        d.Kind,
+				PreparedDevice: d,
+				Pool:           rapid.SampledFrom([]string{"", "p", "q"}).Draw(t, "of"),
+				Driver:         rapid.SampledFrom([]string{c.Driver, c.Driver, "former.example.com"}).Draw(t, "by"),
 			})
 		}
 		got, problems := Build(c, devices, rows, resourceslice.DriverResources{})

@@ -48,11 +48,20 @@ func TestRecordOfVersion1(t *testing.T) {
 	}
 	const dev = `{"Addr":"0000:03:00.2","Driver":"mlx5_core","Vendor":"0x15b3","DeviceID":"0x101e","PFName":"ens1f0","VFID":0,"KernelIfaceName":"ens1f0v0"}`
 	if diff := cmp.Diff(record.Claim{
-		Namespace: "default", Name: "c1", UID: "11111111-2222-3333-4444-555555555555", PodUIDs: []string{"uid-p1"},
-		Driver: "networkdriver.cilium.io",
+		Namespace: "default",
+		Name:      "c1",
+		UID:       "11111111-2222-3333-4444-555555555555",
+		PodUIDs:   []string{"uid-p1"},
+		Driver:    "networkdriver.cilium.io",
 		Devices: []record.Device{{
-			Request: "net0", Pool: "sriov-pool", Slice: "n1/sriov-pool", Name: "0000-03-00-2", Manager: "sr-iov",
-			Dev: json.RawMessage(dev), Config: v2alpha1.DeviceConfig{PodIfName: "sriov0", VLAN: 1001}, Saved: json.RawMessage(`{"VLAN":77}`),
+			Request: "net0",
+			Pool:    "sriov-pool",
+			Slice:   "n1/sriov-pool",
+			Name:    "0000-03-00-2",
+			Manager: "sr-iov",
+			Dev:     json.RawMessage(dev),
+			Config:  v2alpha1.DeviceConfig{PodIfName: "sriov0", VLAN: 1001},
+			Saved:   json.RawMessage(`{"VLAN":77}`),
 		}},
 	}, claim); diff != "" {
 		t.Error(diff)

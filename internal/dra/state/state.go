@@ -48,10 +48,12 @@ func New(log *slog.Logger, managers ...device.ManagerType) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{
-		tables: t, log: log,
+		tables:      t,
+		log:         log,
 		found:       map[device.ManagerType]map[string]device.Device{},
 		waiting:     map[string]func(statedb.WriteTxn){},
-		initialized: make(chan struct{}), changed: make(chan struct{}),
+		initialized: make(chan struct{}),
+		changed:     make(chan struct{}),
 	}
 	txn := s.db.WriteTxn(s.devices, s.allocations)
 	s.waiting[restore] = s.allocations.RegisterInitializer(txn, restore)

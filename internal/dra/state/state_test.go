@@ -46,8 +46,12 @@ func dummy(name string) devicetest.Device {
 
 func alloc(pool, name string, claim, pod types.UID) device.Allocation {
 	return device.Allocation{
-		DeviceName: name, Manager: device.SRIOV, PreparedDevice: vf(name, "link-"+name),
-		Pool: pool, ClaimUID: claim, PodUID: pod,
+		DeviceName:     name,
+		Manager:        device.SRIOV,
+		PreparedDevice: vf(name, "link-"+name),
+		Pool:           pool,
+		ClaimUID:       claim,
+		PodUID:         pod,
 	}
 }
 
@@ -251,14 +255,26 @@ func exampleStore(t *testing.T) *Store {
 	t.Helper()
 	s := newStore(t)
 	dev := devicetest.Device{
-		ID: "0000-03-00-1", Kind: device.SRIOV, Addr: "0000:03:00.1", Driver: "mlx5_core", Vendor: "0x15b3",
-		DeviceID: "0x101e", PFName: "ens1f0", VFID: 1, KernelIfaceName: "ens1f0v1",
+		ID:              "0000-03-00-1",
+		Kind:            device.SRIOV,
+		Addr:            "0000:03:00.1",
+		Driver:          "mlx5_core",
+		Vendor:          "0x15b3",
+		DeviceID:        "0x101e",
+		PFName:          "ens1f0",
+		VFID:            1,
+		KernelIfaceName: "ens1f0v1",
 	}
 	s.OnDevices(device.SRIOV)([]device.Device{dev})
 	a := device.Allocation{
-		DeviceName: "0000-03-00-1", Manager: device.SRIOV, PreparedDevice: dev, Pool: "sriov-pool",
-		PodUID: "a1b2c3d4-...", ClaimUID: "e5f6a7b8-...",
-		Claim: types.NamespacedName{Namespace: "default", Name: "not-shown"}, Saved: device.Saved(`{"not":"shown"}`),
+		DeviceName:     "0000-03-00-1",
+		Manager:        device.SRIOV,
+		PreparedDevice: dev,
+		Pool:           "sriov-pool",
+		PodUID:         "a1b2c3d4-...",
+		ClaimUID:       "e5f6a7b8-...",
+		Claim:          types.NamespacedName{Namespace: "default", Name: "not-shown"},
+		Saved:          device.Saved(`{"not":"shown"}`),
 	}
 	config := []byte(`{"podIfName": "sriov0", "vlan": 1001}`)
 	if err := json.Unmarshal(config, &a.Config); err != nil {

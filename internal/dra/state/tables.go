@@ -43,14 +43,18 @@ func newTables() (tables, error) {
 	t := tables{
 		db: statedb.New(),
 		byName: statedb.Index[Row, string]{
-			Name: "id", Unique: true,
+			Name:       "id",
+			Unique:     true,
 			FromObject: func(r Row) index.KeySet { return index.NewKeySet(index.String(r.Name)) },
-			FromKey:    index.String, FromString: index.FromString,
+			FromKey:    index.String,
+			FromString: index.FromString,
 		},
 		byKey: statedb.Index[device.Allocation, device.Key]{
-			Name: "id", Unique: true,
+			Name:       "id",
+			Unique:     true,
 			FromObject: func(a device.Allocation) index.KeySet { return index.NewKeySet(keyOf(a.Key())) },
-			FromKey:    keyOf, FromString: index.FromString,
+			FromKey:    keyOf,
+			FromString: index.FromString,
 		},
 		byClaim:  secondary("claim-uid", func(a device.Allocation) types.UID { return a.ClaimUID }),
 		byPod:    secondary("pod-uid", func(a device.Allocation) types.UID { return a.PodUID }),

@@ -47,9 +47,14 @@ func framed(body string) []byte {
 
 func testIntent(key Key) Intent {
 	return Intent{
-		Version: Version, Kind: testKind, Key: key, PodUID: "uid-1", Boot: "boot-1",
-		Owner: Process{PID: 7, Start: 99}, Time: time.Date(2026, 1, 2, 3, 4, 5, 6, time.UTC),
-		Body: json.RawMessage(`{"n":12345678901234567890,"s":"<&>"}`),
+		Version: Version,
+		Kind:    testKind,
+		Key:     key,
+		PodUID:  "uid-1",
+		Boot:    "boot-1",
+		Owner:   Process{PID: 7, Start: 99},
+		Time:    time.Date(2026, 1, 2, 3, 4, 5, 6, time.UTC),
+		Body:    json.RawMessage(`{"n":12345678901234567890,"s":"<&>"}`),
 	}
 }
 
@@ -261,10 +266,13 @@ func drawRecord(t *rapid.T) ([]byte, State) {
 
 func drawPhase(t *rapid.T) Phase {
 	p := Phase{
-		Phase: rapid.SampledFrom([]Op{Attempting, Started, Done, Undoing, Undone}).Draw(t, "op"),
-		Item:  rapid.IntRange(WholeCall, 300).Draw(t, "item"), Plugin: rapid.IntRange(0, 9).Draw(t, "plugin"),
-		Group: rapid.IntRange(0, 1<<22).Draw(t, "group"), Start: rapid.Uint64().Draw(t, "start"),
-		Error: rapid.String().Draw(t, "error"), Time: time.Unix(0, rapid.Int64Range(0, 1<<61).Draw(t, "time")).UTC(),
+		Phase:  rapid.SampledFrom([]Op{Attempting, Started, Done, Undoing, Undone}).Draw(t, "op"),
+		Item:   rapid.IntRange(WholeCall, 300).Draw(t, "item"),
+		Plugin: rapid.IntRange(0, 9).Draw(t, "plugin"),
+		Group:  rapid.IntRange(0, 1<<22).Draw(t, "group"),
+		Start:  rapid.Uint64().Draw(t, "start"),
+		Error:  rapid.String().Draw(t, "error"),
+		Time:   time.Unix(0, rapid.Int64Range(0, 1<<61).Draw(t, "time")).UTC(),
 	}
 	if rapid.Bool().Draw(t, "has result") {
 		text, err := json.Marshal(map[string]string{"text": rapid.String().Draw(t, "result")})

@@ -31,8 +31,13 @@ func TestRecordsOfVersion1(t *testing.T) {
 		`"ips":[{"interface":0,"address":"10.2.0.2/24","gateway":"10.1.0.1"}],"dns":{},"note":"<é&>"}`)
 	intent := func(key Key) Intent {
 		return Intent{
-			Version: 1, Kind: "attachment", Key: key, PodUID: uid, Boot: boot,
-			Owner: Process{PID: 4711, Start: 123456}, Time: began,
+			Version: 1,
+			Kind:    "attachment",
+			Key:     key,
+			PodUID:  uid,
+			Boot:    boot,
+			Owner:   Process{PID: 4711, Start: 123456},
+			Time:    began,
 		}
 	}
 	later := intent("extended-eth0")

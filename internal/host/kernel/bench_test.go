@@ -168,7 +168,11 @@ func (b *realBench) clean(t *testing.T, pf pci.Addr, n int) bool {
 			return false
 		}
 		must(t, b.SetVF(pf, id, kernel.VFChange{
-			MAC: mac("00:00:00:00:00:00"), VLAN: new(0), QoS: new(0), Trust: new(false), Spoof: new(true),
+			MAC:   mac("00:00:00:00:00:00"),
+			VLAN:  new(0),
+			QoS:   new(0),
+			Trust: new(false),
+			Spoof: new(true),
 		}))
 		own := mac("02:cc:00:00:00:00")
 		own[4], own[5] = byte(len(b.pfs)), byte(id)

@@ -58,8 +58,13 @@ func (r StaticRoute) competesWith(other StaticRoute) bool {
 func (r StaticRoute) through(index int, subnets []netip.Prefix) *netlink.Route {
 	to := r.Destination.Masked().Addr()
 	route := &netlink.Route{
-		LinkIndex: index, Gw: r.Gateway.AsSlice(), Priority: r.Priority, Table: r.Table, MTU: r.MTU, AdvMSS: r.AdvMSS,
-		Dst: &net.IPNet{IP: to.AsSlice(), Mask: net.CIDRMask(r.Destination.Bits(), to.BitLen())},
+		LinkIndex: index,
+		Gw:        r.Gateway.AsSlice(),
+		Priority:  r.Priority,
+		Table:     r.Table,
+		MTU:       r.MTU,
+		AdvMSS:    r.AdvMSS,
+		Dst:       &net.IPNet{IP: to.AsSlice(), Mask: net.CIDRMask(r.Destination.Bits(), to.BitLen())},
 	}
 	if !r.Gateway.IsValid() || r.Gateway.IsUnspecified() {
 		route.Gw = nil

@@ -27,7 +27,8 @@ func TestConfigure(t *testing.T) {
 	must(t, err)
 	prefix, addr := netip.MustParsePrefix, netip.MustParseAddr
 	config := kernel.LinkConfig{
-		MAC: net.HardwareAddr{2, 0, 0, 0, 0, 7}, MTU: 1400,
+		MAC:     net.HardwareAddr{2, 0, 0, 0, 0, 7},
+		MTU:     1400,
 		Addrs:   []netip.Prefix{prefix("192.0.2.10/24"), prefix("2001:db8::10/64")},
 		Sysctls: []kernel.Sysctl{{Family: kernel.IPv4, Name: "tag", Value: "77"}, {Family: kernel.IPv6, Name: "hop_limit", Value: "77"}},
 		Routes: []kernel.StaticRoute{
@@ -129,7 +130,8 @@ func TestLastRouteOfALinkToADestinationWins(t *testing.T) {
 		return kernel.StaticRoute{Destination: netip.MustParsePrefix(destination), Gateway: netip.MustParseAddr(gateway)}
 	}
 	config := kernel.LinkConfig{
-		Addrs: []netip.Prefix{netip.MustParsePrefix("192.0.2.10/24"), netip.MustParsePrefix("2001:db8::10/64")}, OwnTable: true,
+		Addrs:    []netip.Prefix{netip.MustParsePrefix("192.0.2.10/24"), netip.MustParsePrefix("2001:db8::10/64")},
+		OwnTable: true,
 		Routes: []kernel.StaticRoute{
 			via("10.7.0.0/16", "192.0.2.77"), via("fd07::/64", "2001:db8::77"), via("10.7.0.0/16", "192.0.2.1"), via("fd07::/64", "2001:db8::1"),
 		},

@@ -96,9 +96,14 @@ func fillStacking(all []Link, links []netlink.Link) {
 func basicLink(l netlink.Link) Link {
 	attrs := l.Attrs()
 	link := Link{
-		Name: attrs.Name, AltNames: attrs.AltNames, Index: attrs.Index, MAC: attrs.HardwareAddr, MTU: attrs.MTU,
-		Up: attrs.Flags&net.FlagUp != 0, Kind: l.Type(),
-		Running: attrs.RawFlags&(unix.IFF_UP|unix.IFF_LOWER_UP) == unix.IFF_UP|unix.IFF_LOWER_UP,
+		Name:     attrs.Name,
+		AltNames: attrs.AltNames,
+		Index:    attrs.Index,
+		MAC:      attrs.HardwareAddr,
+		MTU:      attrs.MTU,
+		Up:       attrs.Flags&net.FlagUp != 0,
+		Kind:     l.Type(),
+		Running:  attrs.RawFlags&(unix.IFF_UP|unix.IFF_LOWER_UP) == unix.IFF_UP|unix.IFF_LOWER_UP,
 	}
 	if attrs.NetNsID < 0 && slices.Contains([]string{"macvlan", "ipvlan", "vlan"}, link.Kind) {
 		link.Lower = attrs.ParentIndex

@@ -69,8 +69,17 @@ func numberRules() []rule {
 				l := linkOf(t, b, host, addr)
 				got := must1(b.Function(addr))(t)
 				want := pci.Function{
-					Addr: addr, Class: 0x020000, Vendor: "0x8086", Device: "0x10ca", Driver: "igbvf", PF: pf.Addr, VFID: id,
-					NUMANode: -1, PCIeRoot: "pci0000:00", IOMMUGroup: got.IOMMUGroup, Netdevs: []string{l.Name},
+					Addr:       addr,
+					Class:      0x020000,
+					Vendor:     "0x8086",
+					Device:     "0x10ca",
+					Driver:     "igbvf",
+					PF:         pf.Addr,
+					VFID:       id,
+					NUMANode:   -1,
+					PCIeRoot:   "pci0000:00",
+					IOMMUGroup: got.IOMMUGroup,
+					Netdevs:    []string{l.Name},
 				}
 				if diff := cmp.Diff(want, got); diff != "" || got.IOMMUGroup == "" {
 					t.Errorf("function (-want +got):\n%s\ngot the IOMMU group %q, want one", diff, got.IOMMUGroup)
@@ -79,8 +88,18 @@ func numberRules() []rule {
 
 			got := must1(b.Function(pf.Addr))(t)
 			want := pci.Function{
-				Addr: pf.Addr, Class: 0x020000, Vendor: "0x8086", Device: "0x10c9", Driver: "igb", VFID: -1, TotalVFs: 7, NumVFs: 4,
-				NUMANode: -1, PCIeRoot: "pci0000:00", IOMMUGroup: got.IOMMUGroup, Netdevs: []string{linkOf(t, b, host, pf.Addr).Name},
+				Addr:       pf.Addr,
+				Class:      0x020000,
+				Vendor:     "0x8086",
+				Device:     "0x10c9",
+				Driver:     "igb",
+				VFID:       -1,
+				TotalVFs:   7,
+				NumVFs:     4,
+				NUMANode:   -1,
+				PCIeRoot:   "pci0000:00",
+				IOMMUGroup: got.IOMMUGroup,
+				Netdevs:    []string{linkOf(t, b, host, pf.Addr).Name},
 			}
 			if diff := cmp.Diff(want, got); diff != "" {
 				t.Error(diff)

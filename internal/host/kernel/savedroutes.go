@@ -64,9 +64,25 @@ func (r Route) save() SavedRoute {
 	k := r.route
 	source, _ := netip.AddrFromSlice(k.Src)
 	s := SavedRoute{
-		Metric: k.Priority, Protocol: int(k.Protocol), Scope: int(k.Scope), Type: k.Type, TOS: k.Tos, Source: source.Unmap(), Realm: k.Realm,
-		MTU: k.MTU, MTULock: k.MTULock, AdvMSS: k.AdvMSS, Window: k.Window, HopLimit: k.Hoplimit, InitCwnd: k.InitCwnd,
-		InitRwnd: k.InitRwnd, RTOMin: k.RtoMin, RTOMinLock: k.RtoMinLock, QuickACK: k.QuickACK, Features: k.Features, Congestion: k.Congctl,
+		Metric:     k.Priority,
+		Protocol:   int(k.Protocol),
+		Scope:      int(k.Scope),
+		Type:       k.Type,
+		TOS:        k.Tos,
+		Source:     source.Unmap(),
+		Realm:      k.Realm,
+		MTU:        k.MTU,
+		MTULock:    k.MTULock,
+		AdvMSS:     k.AdvMSS,
+		Window:     k.Window,
+		HopLimit:   k.Hoplimit,
+		InitCwnd:   k.InitCwnd,
+		InitRwnd:   k.InitRwnd,
+		RTOMin:     k.RtoMin,
+		RTOMinLock: k.RtoMinLock,
+		QuickACK:   k.QuickACK,
+		Features:   k.Features,
+		Congestion: k.Congctl,
 	}
 	for i, h := range r.Hops {
 		hop := SavedHop{Link: h.Link, Gateway: h.Gateway, OnLink: k.Flags&unix.RTNH_F_ONLINK != 0}
@@ -174,10 +190,27 @@ func (n *Netns) restoreDefault(family Family, s SavedRoute, index map[string]int
 
 func (s SavedRoute) route(family Family, index map[string]int) *netlink.Route {
 	r := &netlink.Route{
-		Family: int(family), Dst: defaultPrefix(family), Table: unix.RT_TABLE_MAIN,
-		Priority: s.Metric, Protocol: netlink.RouteProtocol(s.Protocol), Scope: netlink.Scope(s.Scope), Type: s.Type, Tos: s.TOS, Realm: s.Realm,
-		MTU: s.MTU, MTULock: s.MTULock, AdvMSS: s.AdvMSS, Window: s.Window, Hoplimit: s.HopLimit, InitCwnd: s.InitCwnd,
-		InitRwnd: s.InitRwnd, RtoMin: s.RTOMin, RtoMinLock: s.RTOMinLock, QuickACK: s.QuickACK, Features: s.Features, Congctl: s.Congestion,
+		Family:     int(family),
+		Dst:        defaultPrefix(family),
+		Table:      unix.RT_TABLE_MAIN,
+		Priority:   s.Metric,
+		Protocol:   netlink.RouteProtocol(s.Protocol),
+		Scope:      netlink.Scope(s.Scope),
+		Type:       s.Type,
+		Tos:        s.TOS,
+		Realm:      s.Realm,
+		MTU:        s.MTU,
+		MTULock:    s.MTULock,
+		AdvMSS:     s.AdvMSS,
+		Window:     s.Window,
+		Hoplimit:   s.HopLimit,
+		InitCwnd:   s.InitCwnd,
+		InitRwnd:   s.InitRwnd,
+		RtoMin:     s.RTOMin,
+		RtoMinLock: s.RTOMinLock,
+		QuickACK:   s.QuickACK,
+		Features:   s.Features,
+		Congctl:    s.Congestion,
 	}
 	if s.Source.IsValid() {
 		r.Src = s.Source.AsSlice()

@@ -72,7 +72,13 @@ func nicFiles() map[string]string {
 
 func nicFunctions() []pci.Function {
 	f := pci.Function{
-		Class: 0x020000, Vendor: "0x15b3", Device: "0x101d", Driver: "mlx5_core", VFID: -1, NUMANode: 1, PCIeRoot: "pci0000:00",
+		Class:    0x020000,
+		Vendor:   "0x15b3",
+		Device:   "0x101d",
+		Driver:   "mlx5_core",
+		VFID:     -1,
+		NUMANode: 1,
+		PCIeRoot: "pci0000:00",
 	}
 	pf, first, second := f, f, f
 	pf.Addr = "0000:03:00.0"

@@ -30,8 +30,9 @@ func (c *Cluster) Annotate(ctx context.Context, ref Ref, annotation string, valu
 		return fmt.Errorf("%s: annotation %s is not cached", ref, annotation)
 	}
 	update := rest.AnnotationUpdate{
-		Name: annotation, Value: value,
-		Get: func(ctx context.Context) (rest.Meta, error) { return c.liveMeta(ctx, ref) },
+		Name:  annotation,
+		Value: value,
+		Get:   func(ctx context.Context) (rest.Meta, error) { return c.liveMeta(ctx, ref) },
 		Patch: func(ctx context.Context, patch []rest.Op) error {
 			return c.patchStatus(ctx, ref, types.JSONPatchType, patch)
 		},

@@ -19,8 +19,12 @@ const serviceCIDRResource = "servicecidrs"
 
 func serviceCIDRConfig() watch.Config[*networkingv1.ServiceCIDR, []netip.Prefix] {
 	return watch.Config[*networkingv1.ServiceCIDR, []netip.Prefix]{
-		What: "ServiceCIDRs", Kind: networkingv1.SchemeGroupVersion.WithKind("ServiceCIDR"), Resource: serviceCIDRResource,
-		Object: &networkingv1.ServiceCIDR{}, List: &networkingv1.ServiceCIDRList{}, Trim: trimServiceCIDR,
+		What:     "ServiceCIDRs",
+		Kind:     networkingv1.SchemeGroupVersion.WithKind("ServiceCIDR"),
+		Resource: serviceCIDRResource,
+		Object:   &networkingv1.ServiceCIDR{},
+		List:     &networkingv1.ServiceCIDRList{},
+		Trim:     trimServiceCIDR,
 		Optional: 5 * time.Minute, // Kubernetes 1.32 lacks the resource
 	}
 }

@@ -79,8 +79,14 @@ func WithToken(token string) Option {
 func New(tb testing.TB, options ...Option) *Server {
 	tb.Helper()
 	s := &Server{
-		tb: tb, objects: map[key]map[string]any{}, hangs: make(chan struct{}), changed: make(chan struct{}),
-		moved: make(chan struct{}), watches: map[string]int{}, withheld: map[string]bool{}, expanders: map[string]Expander{},
+		tb:        tb,
+		objects:   map[key]map[string]any{},
+		hangs:     make(chan struct{}),
+		changed:   make(chan struct{}),
+		moved:     make(chan struct{}),
+		watches:   map[string]int{},
+		withheld:  map[string]bool{},
+		expanders: map[string]Expander{},
 	}
 	for _, o := range options {
 		o(s)

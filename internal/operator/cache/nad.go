@@ -37,9 +37,13 @@ func (f Features) trimNAD(o metav1.Object, config string) *NAD {
 	annotations := o.GetAnnotations()
 	addressing := ipam.ReadAddressing([]byte(config))
 	n := &NAD{
-		ObjectMeta: identity(o), Rules: tenant.RulesOf(annotations), HidingPlugin: validate.HidingPlugin(config),
-		Subnets: addressing.Subnets, IPAM: addressing.Type, Static: addressing.Static,
-		Forwarding: forwarding.RuleOf(annotations, config),
+		ObjectMeta:   identity(o),
+		Rules:        tenant.RulesOf(annotations),
+		HidingPlugin: validate.HidingPlugin(config),
+		Subnets:      addressing.Subnets,
+		IPAM:         addressing.Type,
+		Static:       addressing.Static,
+		Forwarding:   forwarding.RuleOf(annotations, config),
 	}
 	if (f.IPAM || f.Placement) && (strings.Contains(config, "weft-ipam") || strings.Contains(config, "whereabouts")) {
 		n.Config = config

@@ -27,7 +27,8 @@ func cluster(name, role string, generation int64) *clusterConfig {
 	return &clusterConfig{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Generation: generation},
 		Spec: v2alpha1.CiliumNetworkDriverClusterConfigSpec{
-			NodeSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"role": role}}, Spec: &v2alpha1.CiliumNetworkDriverNodeConfigSpec{},
+			NodeSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"role": role}},
+			Spec:         &v2alpha1.CiliumNetworkDriverNodeConfigSpec{},
 		},
 	}
 }

@@ -54,7 +54,10 @@ func statusOf(s assign.Summary, c *clusterConfig) v2alpha1.CiliumNetworkDriverCl
 	status.NodeCount = int32(min(len(s.Nodes), 1<<31-1))
 	status.Nodes = slices.Clone(s.Nodes[:min(len(s.Nodes), maxNodes)])
 	accepted := metav1.Condition{
-		Type: v2alpha1.ConditionAccepted, Status: metav1.ConditionTrue, Reason: reasonValid, ObservedGeneration: c.Generation,
+		Type:               v2alpha1.ConditionAccepted,
+		Status:             metav1.ConditionTrue,
+		Reason:             reasonValid,
+		ObservedGeneration: c.Generation,
 	}
 	if s.Err != nil {
 		accepted.Status, accepted.Reason = metav1.ConditionFalse, reasonInvalid
@@ -63,8 +66,11 @@ func statusOf(s assign.Summary, c *clusterConfig) v2alpha1.CiliumNetworkDriverCl
 	meta.SetStatusCondition(&status.Conditions, accepted)
 	if s.State == assign.Conflicting {
 		meta.SetStatusCondition(&status.Conditions, metav1.Condition{
-			Type: v2alpha1.ConditionConflicting, Status: metav1.ConditionTrue, Reason: v2alpha1.ReasonConflict,
-			Message: errtext.Truncate(s.Message, maxMessage, ""), ObservedGeneration: c.Generation,
+			Type:               v2alpha1.ConditionConflicting,
+			Status:             metav1.ConditionTrue,
+			Reason:             v2alpha1.ReasonConflict,
+			Message:            errtext.Truncate(s.Message, maxMessage, ""),
+			ObservedGeneration: c.Generation,
 		})
 	} else {
 		meta.RemoveStatusCondition(&status.Conditions, v2alpha1.ConditionConflicting)

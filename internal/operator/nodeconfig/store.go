@@ -53,9 +53,13 @@ type store struct {
 
 func newStore(log *slog.Logger) *store {
 	return &store{
-		log: log, table: assign.New(), labels: map[string]map[string]string{}, have: map[string]*nodeConfig{},
-		configs: map[string]*clusterConfig{}, since: map[key]time.Time{},
-		moved: time.Now(),
+		log:     log,
+		table:   assign.New(),
+		labels:  map[string]map[string]string{},
+		have:    map[string]*nodeConfig{},
+		configs: map[string]*clusterConfig{},
+		since:   map[key]time.Time{},
+		moved:   time.Now(),
 	}
 }
 
@@ -203,7 +207,10 @@ func (st *store) clusterConfigChanged(old, now *clusterConfig) {
 	st.configs[now.Name] = now
 	if old == nil || old.UID != now.UID || old.Generation != now.Generation {
 		st.table.SetConfig(assign.Config{
-			Name: now.Name, Created: now.CreationTimestamp.Time, Selector: now.Spec.NodeSelector, Invalid: now.Spec.Validate(),
+			Name:     now.Name,
+			Created:  now.CreationTimestamp.Time,
+			Selector: now.Spec.NodeSelector,
+			Invalid:  now.Spec.Validate(),
 		})
 	} else if st.queue != nil {
 		st.add(key{config: true, name: now.Name}) // only the status changed

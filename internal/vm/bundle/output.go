@@ -49,7 +49,10 @@ func NewOutput(r vmistatus.Result, explain bool) *Output {
 	o.Explain = []Entry{}
 	for i := range r.Interfaces {
 		o.Explain = append(o.Explain, Entry{
-			Name: label(&r.Interfaces[i]), Kind: r.Explain[i].Kind.String(), Values: r.Values(i), Rejected: r.RejectedValues(i),
+			Name:     label(&r.Interfaces[i]),
+			Kind:     r.Explain[i].Kind.String(),
+			Values:   r.Values(i),
+			Rejected: r.RejectedValues(i),
 		})
 	}
 	return o

@@ -184,7 +184,10 @@ func (f *fixture) start(tb testing.TB, mode Mode, changes ...func(*Reporter)) (r
 		tb.Fatal(err)
 	}
 	r = New(Config{
-		Node: "here", API: api, Mode: mode, Cache: podcache.New(tb.TempDir()),
+		Node:  "here",
+		API:   api,
+		Mode:  mode,
+		Cache: podcache.New(tb.TempDir()),
 		Pods: func(uid string) (Pod, bool) {
 			return Pod{Namespace: "ns", Name: "virt-launcher-" + uid, UID: uid}, !f.noPods.Load()
 		},

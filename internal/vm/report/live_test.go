@@ -120,8 +120,14 @@ func TestStuckAgent(t *testing.T) {
 		return vmi != nil && other != nil && len(other.Status.Interfaces) == 1 && vmi.Status.Interfaces[0].LinkState == "down"
 	})
 	want := []vmistatus.Interface{{
-		Name: "default", MAC: "02:00:00:00:00:01", IP: "10.7.7.7", IPs: []string{"10.7.7.7"}, InterfaceName: "ens3",
-		InfoSource: "domain, guest-agent", QueueCount: 1, LinkState: "down",
+		Name:          "default",
+		MAC:           "02:00:00:00:00:01",
+		IP:            "10.7.7.7",
+		IPs:           []string{"10.7.7.7"},
+		InterfaceName: "ens3",
+		InfoSource:    "domain, guest-agent",
+		QueueCount:    1,
+		LinkState:     "down",
 	}}
 	if d := cmp.Diff(want, r.get("ns/"+vmName(1)).Status.Interfaces); d != "" {
 		t.Error("status (-want +got):\n", d)

@@ -77,8 +77,10 @@ func (r *Reporter) trackTaps(ctx context.Context, key string, vmi *v1.VirtualMac
 		}
 		ctx, stop := context.WithCancel(ctx)
 		l := &Listener{
-			Launcher: source.Launcher{Processes: r.processes, Pod: vm.pod}, Tap: nic.tap, MAC: nic.mac,
-			Changed: func() { r.queue.AddAfter(key, observedDelay) },
+			Launcher: source.Launcher{Processes: r.processes, Pod: vm.pod},
+			Tap:      nic.tap,
+			MAC:      nic.mac,
+			Changed:  func() { r.queue.AddAfter(key, observedDelay) },
 		}
 		vm.listeners[nic] = listener{l, stop}
 		running.Go(func() { l.Run(ctx) })

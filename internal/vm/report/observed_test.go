@@ -279,8 +279,10 @@ func TestFloodingGuestCausesBoundedWork(t *testing.T) {
 	wire := kerneltest.Tap(t, f.netns, "tap0")
 	var reads atomic.Int64
 	l := &Listener{
-		Launcher: source.Launcher{Processes: source.NewProcesses(f.proc), Pod: tappedPod}, Tap: "tap0", MAC: [6]byte{2, 0, 0, 0, 0, 1},
-		Changed: func() { reads.Add(1) },
+		Launcher: source.Launcher{Processes: source.NewProcesses(f.proc), Pod: tappedPod},
+		Tap:      "tap0",
+		MAC:      [6]byte{2, 0, 0, 0, 0, 1},
+		Changed:  func() { reads.Add(1) },
 	}
 	start := time.Now()
 	go l.Run(t.Context())

@@ -101,8 +101,14 @@ func TestPatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []vmistatus.Interface{{
-		Name: "default", IP: "10.0.0.5", IPs: []string{"10.0.0.5"}, MAC: "02:00:00:00:00:01", InterfaceName: "eth0",
-		InfoSource: "domain, guest-agent", QueueCount: 1, LinkState: "up",
+		Name:          "default",
+		IP:            "10.0.0.5",
+		IPs:           []string{"10.0.0.5"},
+		MAC:           "02:00:00:00:00:01",
+		InterfaceName: "eth0",
+		InfoSource:    "domain, guest-agent",
+		QueueCount:    1,
+		LinkState:     "up",
 	}}
 	if d := cmp.Diff(want, vmi.Status.Interfaces); d != "" {
 		t.Error("status (-want +got):\n", d)

@@ -210,7 +210,10 @@ func TestMigrating(t *testing.T) {
 		return s
 	}
 	ended := &v1.VirtualMachineInstanceMigrationState{
-		Failed: true, Completed: true, StartTimestamp: new(metav1.Unix(900, 0)), EndTimestamp: new(metav1.Unix(1100, 0)),
+		Failed:         true,
+		Completed:      true,
+		StartTimestamp: new(metav1.Unix(900, 0)),
+		EndTimestamp:   new(metav1.Unix(1100, 0)),
 	}
 	begun := func(seconds int64) *v1.VirtualMachineInstanceMigrationState {
 		return &v1.VirtualMachineInstanceMigrationState{StartTimestamp: new(metav1.Unix(seconds, 0))}

@@ -63,14 +63,16 @@ func New(cfg Config) *Reporter {
 	cfg.Times = cfg.Times.WithDefaults()
 	processes := source.NewProcesses(cfg.Proc)
 	r := &Reporter{
-		cfg: cfg, processes: processes,
+		cfg:       cfg,
+		processes: processes,
 		// Either side may simply not have polled the guest yet.
 		lastingAfter: max(kubeVirtPollInterval, cfg.Times.Slow) + time.Minute,
 		dial: func(pod string) func(context.Context) (net.Conn, error) {
 			return source.Launcher{Processes: processes, Pod: pod}.Dial
 		},
 		queue: workqueue.NewTypedRateLimitingQueue(workqueue.NewTypedItemExponentialFailureRateLimiter[string](time.Second, 5*time.Minute)),
-		vms:   map[string]*trackedVM{}, byPod: map[string]string{},
+		vms:   map[string]*trackedVM{},
+		byPod: map[string]string{},
 	}
 	r.newCaches()
 	return r
@@ -251,14 +253,17 @@ func (r *Reporter) track(ctx context.Context, key string, vmi *v1.VirtualMachine
 	}
 
 	n.watcher = source.NewWatcher(source.Config{
-		Dial: r.dial(pod.UID), URIs: uris(), Domain: domainOf(vmi),
+		Dial:   r.dial(pod.UID),
+		URIs:   uris(),
+		Domain: domainOf(vmi),
 		Changed: func(s source.Snapshot) {
 			r.mu.Lock()
 			n.snapshot = s
 			r.mu.Unlock()
 			r.queue.Add(key)
 		},
-		Times: r.cfg.Times, Log: r.cfg.Log,
+		Times: r.cfg.Times,
+		Log:   r.cfg.Log,
 	})
 	n.watcher.SetFrozen(frozen(vmi))
 	n.addressed = addressedNICs(vmi)

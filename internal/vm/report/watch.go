@@ -27,15 +27,26 @@ func (r *Reporter) newCaches() {
 	type vmi = v1.VirtualMachineInstance
 	type report = v1alpha1.VMINetworkReport
 	r.vmis = watch.New(r.cfg.API, watch.Config[*vmi, vmi]{
-		What: "VMIs of this node", Kind: v1.VirtualMachineInstanceGroupVersionKind, Resource: resource,
-		Object: &vmi{}, List: &v1.VirtualMachineInstanceList{}, Labels: v1.NodeNameLabel + "=" + r.cfg.Node, Optional: crdPoll,
-		Trim: trim, Changed: func(name types.NamespacedName, _, _ *vmi) { r.queue.Add(name.String()) },
+		What:     "VMIs of this node",
+		Kind:     v1.VirtualMachineInstanceGroupVersionKind,
+		Resource: resource,
+		Object:   &vmi{},
+		List:     &v1.VirtualMachineInstanceList{},
+		Labels:   v1.NodeNameLabel + "=" + r.cfg.Node,
+		Optional: crdPoll,
+		Trim:     trim,
+		Changed:  func(name types.NamespacedName, _, _ *vmi) { r.queue.Add(name.String()) },
 	}, r.cfg.Log)
 	r.reports = watch.New(r.cfg.API, watch.Config[*report, report]{
-		What: "VMINetworkReports of this node", Kind: v1alpha1.GroupVersion().WithKind("VMINetworkReport"), Resource: v1alpha1.ReportResource,
-		Object: &report{}, List: &v1alpha1.VMINetworkReportList{}, Labels: v1alpha1.NodeLabel + "=" + r.cfg.Node, Optional: crdPoll,
-		Trim:    func(o *report) *report { o.ManagedFields = nil; return o },
-		Changed: func(name types.NamespacedName, _, _ *report) { r.queue.Add(name.String()) },
+		What:     "VMINetworkReports of this node",
+		Kind:     v1alpha1.GroupVersion().WithKind("VMINetworkReport"),
+		Resource: v1alpha1.ReportResource,
+		Object:   &report{},
+		List:     &v1alpha1.VMINetworkReportList{},
+		Labels:   v1alpha1.NodeLabel + "=" + r.cfg.Node,
+		Optional: crdPoll,
+		Trim:     func(o *report) *report { o.ManagedFields = nil; return o },
+		Changed:  func(name types.NamespacedName, _, _ *report) { r.queue.Add(name.String()) },
 	}, r.cfg.Log)
 }
 
@@ -43,7 +54,10 @@ func (r *Reporter) newCaches() {
 func trim(vmi *v1.VirtualMachineInstance) *v1.VirtualMachineInstance {
 	kept := &v1.VirtualMachineInstance{
 		ObjectMeta: metav1.ObjectMeta{
-			Namespace: vmi.Namespace, Name: vmi.Name, UID: vmi.UID, ResourceVersion: vmi.ResourceVersion,
+			Namespace:         vmi.Namespace,
+			Name:              vmi.Name,
+			UID:               vmi.UID,
+			ResourceVersion:   vmi.ResourceVersion,
 			DeletionTimestamp: vmi.DeletionTimestamp,
 		},
 	}
@@ -55,7 +69,10 @@ func trim(vmi *v1.VirtualMachineInstance) *v1.VirtualMachineInstance {
 	kept.Status.ActivePods = vmi.Status.ActivePods
 	if m := vmi.Status.MigrationState; m != nil {
 		kept.Status.MigrationState = &v1.VirtualMachineInstanceMigrationState{
-			Completed: m.Completed, Failed: m.Failed, StartTimestamp: m.StartTimestamp, EndTimestamp: m.EndTimestamp,
+			Completed:      m.Completed,
+			Failed:         m.Failed,
+			StartTimestamp: m.StartTimestamp,
+			EndTimestamp:   m.EndTimestamp,
 		}
 	}
 	return kept

@@ -32,7 +32,9 @@ func (m *VM) Observe(name string, addresses []string, err error) {
 	})
 	if err != nil {
 		m.Warnings = append(m.Warnings, vmistatus.Warning{
-			Code: vmistatus.SourceUnreadable, Interface: name, Text: clip(fmt.Sprintf("cannot observe the addresses of %s: %v", name, err)),
+			Code:      vmistatus.SourceUnreadable,
+			Interface: name,
+			Text:      clip(fmt.Sprintf("cannot observe the addresses of %s: %v", name, err)),
 		})
 	}
 }

@@ -25,15 +25,29 @@ const (
 func (m *VM) ReportStatus() v1alpha1.ReportStatus {
 	value := func(v vmistatus.Value) v1alpha1.Value { return v1alpha1.Value(v) }
 	s := v1alpha1.ReportStatus{
-		Node: m.Node, Pod: m.Pod, State: m.State, GuestAgent: m.Agent, Addresses: m.addressSummary(), Differences: m.Differs,
+		Node:        m.Node,
+		Pod:         m.Pod,
+		State:       m.State,
+		GuestAgent:  m.Agent,
+		Addresses:   m.addressSummary(),
+		Differences: m.Differs,
 		Warnings: convert(m.Warnings, func(w vmistatus.Warning) v1alpha1.Warning {
 			return v1alpha1.Warning{Code: string(w.Code), Interface: w.Interface, Text: w.Text}
 		}),
 		Interfaces: convert(m.Interfaces, func(i Interface) v1alpha1.Interface {
 			return v1alpha1.Interface{
-				Name: i.Name, MAC: i.MAC, IP: i.IP, IPs: i.IPs[:min(len(i.IPs), vmistatus.MaxAddresses)], ObservedAddresses: i.Observed,
-				PodInterfaceName: i.PodInterfaceName, InterfaceName: i.InterfaceName, InfoSource: i.InfoSource,
-				QueueCount: i.QueueCount, LinkState: i.LinkState, Values: convert(i.Values, value), Rejected: convert(i.Rejected, value),
+				Name:              i.Name,
+				MAC:               i.MAC,
+				IP:                i.IP,
+				IPs:               i.IPs[:min(len(i.IPs), vmistatus.MaxAddresses)],
+				ObservedAddresses: i.Observed,
+				PodInterfaceName:  i.PodInterfaceName,
+				InterfaceName:     i.InterfaceName,
+				InfoSource:        i.InfoSource,
+				QueueCount:        i.QueueCount,
+				LinkState:         i.LinkState,
+				Values:            convert(i.Values, value),
+				Rejected:          convert(i.Rejected, value),
 			}
 		}),
 	}
@@ -89,14 +103,27 @@ func FromReport(r *v1alpha1.VMINetworkReport) *VM {
 	s := &r.Status
 	value := func(v v1alpha1.Value) vmistatus.Value { return vmistatus.Value(v) }
 	m := &VM{
-		Namespace: r.Namespace, Name: r.Name, Node: s.Node, Pod: s.Pod, State: s.State, Agent: s.GuestAgent, Differs: list(s.Differences),
+		Namespace: r.Namespace,
+		Name:      r.Name,
+		Node:      s.Node,
+		Pod:       s.Pod,
+		State:     s.State,
+		Agent:     s.GuestAgent,
+		Differs:   list(s.Differences),
 		Warnings: convert(s.Warnings, func(w v1alpha1.Warning) vmistatus.Warning {
 			return vmistatus.Warning{Code: vmistatus.Code(w.Code), Interface: w.Interface, Text: w.Text}
 		}),
 		Interfaces: convert(s.Interfaces, func(i v1alpha1.Interface) Interface {
 			return Interface{vmistatus.Interface{
-				Name: i.Name, MAC: i.MAC, IP: i.IP, IPs: i.IPs, PodInterfaceName: i.PodInterfaceName,
-				InterfaceName: i.InterfaceName, InfoSource: i.InfoSource, QueueCount: i.QueueCount, LinkState: i.LinkState,
+				Name:             i.Name,
+				MAC:              i.MAC,
+				IP:               i.IP,
+				IPs:              i.IPs,
+				PodInterfaceName: i.PodInterfaceName,
+				InterfaceName:    i.InterfaceName,
+				InfoSource:       i.InfoSource,
+				QueueCount:       i.QueueCount,
+				LinkState:        i.LinkState,
 			}, convert(i.Values, value), convert(i.Rejected, value), i.ObservedAddresses}
 		}),
 	}

@@ -47,7 +47,8 @@ func (l Launcher) dial(ctx context.Context, pid int) (net.Conn, error) {
 // dialIn connects to a socket under root without following links out of it.
 func dialIn(ctx context.Context, root int, path string) (*net.UnixConn, error) {
 	fd, err := unix.Openat2(root, path, &unix.OpenHow{
-		Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT | unix.RESOLVE_NO_MAGICLINKS,
+		Flags:   unix.O_PATH | unix.O_CLOEXEC,
+		Resolve: unix.RESOLVE_IN_ROOT | unix.RESOLVE_NO_MAGICLINKS,
 	})
 	if err != nil {
 		return nil, err

@@ -30,8 +30,12 @@ func (g *guard) session() *session {
 	g.writing.Lock()
 	defer g.writing.Unlock()
 	return &session{
-		Conn: g.conn, guard: g, serialBase: g.sent, local: make(chan []byte, 1),
-		closed: make(chan struct{}), attached: make(chan struct{}),
+		Conn:       g.conn,
+		guard:      g,
+		serialBase: g.sent,
+		local:      make(chan []byte, 1),
+		closed:     make(chan struct{}),
+		attached:   make(chan struct{}),
 	}
 }
 

@@ -35,7 +35,9 @@ func startWatcher(t *testing.T, f *libvirttest.Fake) (_ *Watcher, latest func() 
 			}
 			return f.Dial(), nil
 		},
-		URIs: []string{"qemu:///session"}, Domain: "ns_vm", Log: slog.New(slog.DiscardHandler),
+		URIs:   []string{"qemu:///session"},
+		Domain: "ns_vm",
+		Log:    slog.New(slog.DiscardHandler),
 		Changed: func(s Snapshot) {
 			mu.Lock()
 			defer mu.Unlock()

@@ -118,15 +118,22 @@ type tracer struct {
 
 func run(ctx context.Context, c Command) (Outcome, error) {
 	p, err := os.StartProcess(c.Path, c.Args, &os.ProcAttr{
-		Dir: c.Dir, Env: c.Env, Files: c.Files, Sys: &syscall.SysProcAttr{Ptrace: true, Setpgid: true},
+		Dir:   c.Dir,
+		Env:   c.Env,
+		Files: c.Files,
+		Sys:   &syscall.SysProcAttr{Ptrace: true, Setpgid: true},
 	})
 	if err != nil {
 		return Outcome{}, fmt.Errorf("start traced: %w", err)
 	}
 	defer p.Release()
 	t := &tracer{
-		Command: c, process: p, known: map[int]bool{p.Pid: true},
-		looking: map[int]bool{}, proc: map[uint64]bool{}, failing: map[int]syscall.Errno{},
+		Command: c,
+		process: p,
+		known:   map[int]bool{p.Pid: true},
+		looking: map[int]bool{},
+		proc:    map[uint64]bool{},
+		failing: map[int]syscall.Errno{},
 	}
 	defer context.AfterFunc(ctx, t.kill)()
 	if c.Stall > 0 {

@@ -114,8 +114,10 @@ func command(t *testing.T, program, dir string) ptrace.Command {
 	}
 	t.Cleanup(func() { null.Close() })
 	return ptrace.Command{
-		Path: "/proc/self/exe", Args: []string{"traced", program, dir},
-		Env: os.Environ(), Files: []*os.File{null, null, os.Stderr},
+		Path:  "/proc/self/exe",
+		Args:  []string{"traced", program, dir},
+		Env:   os.Environ(),
+		Files: []*os.File{null, null, os.Stderr},
 	}
 }
 

@@ -143,7 +143,9 @@ func wantExampleStatus(t *testing.T, n *draNode, claim *resourceapi.ResourceClai
 		}
 	}
 	want := []resourceapi.AllocatedDeviceStatus{{
-		Driver: draDriver, Pool: n.name + "/sriov-pool", Device: device,
+		Driver:     draDriver,
+		Pool:       n.name + "/sriov-pool",
+		Device:     device,
 		Conditions: []metav1.Condition{{Type: "Ready", Status: metav1.ConditionTrue, Reason: "Ready", Message: "Device is ready", ObservedGeneration: claim.Generation}},
 		Data: &runtime.RawExtension{Raw: []byte(`{"Manager":"sr-iov","Dev":{"Addr":"` + pciOf(device) + `","Driver":"mlx5_corevf","Vendor":"0x15b3","DeviceID":"0x10ca",` +
 			`"PFName":"ens1f0","VFID":` + index + `,"KernelIfaceName":"ens1f0v` + index + `"},"Config":{"podIfName":"sriov0","vlan":1001}}`)},

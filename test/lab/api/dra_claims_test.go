@@ -96,7 +96,10 @@ func TestDRAClaims(t *testing.T) {
 	before := n.host.Snapshot()
 	claim, _ := bound(t, kube, ns, "mixed")
 	foreign := resourceapi.AllocatedDeviceStatus{
-		Driver: "gpu.example.com", Pool: n.name + "-gpu", Device: "gpu-0", Data: &runtime.RawExtension{Raw: []byte(`{"Manager":"sr-iov"}`)},
+		Driver: "gpu.example.com",
+		Pool:   n.name + "-gpu",
+		Device: "gpu-0",
+		Data:   &runtime.RawExtension{Raw: []byte(`{"Manager":"sr-iov"}`)},
 	}
 	claim.Status.Devices = append(claim.Status.Devices, foreign)
 	if _, err := kube.ResourceV1().ResourceClaims(ns).UpdateStatus(t.Context(), claim, metav1.UpdateOptions{}); err != nil {

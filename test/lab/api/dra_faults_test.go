@@ -105,7 +105,10 @@ func TestDRAStatusFaults(t *testing.T) {
 	lab.Apply(t, fmt.Sprintf(mixed, ns, n.name), "--namespace="+ns)
 	claim, _ := bound(t, kube, ns, "mixed")
 	foreign := resourceapi.AllocatedDeviceStatus{
-		Driver: "gpu.example.com", Pool: n.name + "-gpu", Device: "gpu-0", Data: &runtime.RawExtension{Raw: []byte(`{"busy":1}`)},
+		Driver: "gpu.example.com",
+		Pool:   n.name + "-gpu",
+		Device: "gpu-0",
+		Data:   &runtime.RawExtension{Raw: []byte(`{"busy":1}`)},
 	}
 	write := func() {
 		other := claimOf(t, kube, ns, claim.Name)

@@ -82,8 +82,11 @@ func (n *draNode) asCilium(claim *resourceapi.ResourceClaim) {
 	}
 	r := claim.Status.Allocation.Devices.Results[0]
 	claim.Status.Devices = []resourceapi.AllocatedDeviceStatus{{
-		Driver: r.Driver, Pool: r.Pool, Device: r.Device, NetworkData: &resourceapi.NetworkDeviceData{InterfaceName: r.Device},
-		Conditions: []metav1.Condition{{Type: "Ready", Status: metav1.ConditionTrue, Reason: "Ready", Message: "Device is ready", LastTransitionTime: metav1.Now().Rfc3339Copy()}},
+		Driver:      r.Driver,
+		Pool:        r.Pool,
+		Device:      r.Device,
+		NetworkData: &resourceapi.NetworkDeviceData{InterfaceName: r.Device},
+		Conditions:  []metav1.Condition{{Type: "Ready", Status: metav1.ConditionTrue, Reason: "Ready", Message: "Device is ready", LastTransitionTime: metav1.Now().Rfc3339Copy()}},
 		Data: &runtime.RawExtension{Raw: []byte(`{"Manager":"SR-IOV","Dev":{"Addr":"0000:03:10.2","Driver":"mlx5_corevf","Vendor":"0x15b3","DeviceID":"0x10ca",` +
 			`"PFName":"ens1f0","VFID":1,"KernelIfaceName":"ens1f0v1"},"Config":{"podIfName":"sriov0","vlan":1001},"More":1}`)},
 	}}

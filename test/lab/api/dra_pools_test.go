@@ -171,15 +171,19 @@ func TestDRASlicesAccepted(t *testing.T) {
 	}
 	for _, pool := range []string{"trial", strings.Repeat("p", 64), "Fast_Net"} {
 		made, problems := publish.Build(publish.Config{
-			Driver: draDriver, Node: "worker-node-1", Pools: []v2alpha1.DevicePool{{Name: pool, Filter: &v2alpha1.DeviceFilter{}}},
+			Driver: draDriver,
+			Node:   "worker-node-1",
+			Pools:  []v2alpha1.DevicePool{{Name: pool, Filter: &v2alpha1.DeviceFilter{}}},
 		}, devices, nil, resourceslice.DriverResources{})
 		count := 0
 		for name, p := range made.Pools {
 			for i, s := range p.Slices {
 				count += len(s.Devices)
 				spec := resourceapi.ResourceSliceSpec{
-					Driver: draDriver, NodeName: new("worker-node-1"), Devices: s.Devices,
-					Pool: resourceapi.ResourcePool{Name: name, Generation: 1, ResourceSliceCount: int64(len(p.Slices))},
+					Driver:   draDriver,
+					NodeName: new("worker-node-1"),
+					Devices:  s.Devices,
+					Pool:     resourceapi.ResourcePool{Name: name, Generation: 1, ResourceSliceCount: int64(len(p.Slices))},
 				}
 				object := &resourceapi.ResourceSlice{ObjectMeta: metav1.ObjectMeta{GenerateName: "lab-"}, Spec: spec}
 				if _, err := kube.ResourceV1().ResourceSlices().Create(t.Context(), object, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}); err != nil {

@@ -120,7 +120,9 @@ func (n *draNode) handOver(claim *resourceapi.ResourceClaim, pod *kernel.Netns) 
 	noError(n.t, client.Handover(n.t.Context(), protocol.HandoverRequest{
 		Conf:         []byte(`{"cniVersion":"1.0.0","name":"pods","type":"weft-cni","delegates":[{"name":"pods","type":"ptp"}]}`),
 		Sandbox:      plan.Sandbox{ContainerID: "sandbox", Netns: pod.Path(), IfName: "eth0"},
-		PodNamespace: claim.Namespace, PodName: owner.Name, PodUID: string(owner.UID),
+		PodNamespace: claim.Namespace,
+		PodName:      owner.Name,
+		PodUID:       string(owner.UID),
 	}))
 }
 

@@ -132,8 +132,9 @@ func (n *draNode) join() {
 	made, err := nodes.Create(n.t.Context(), &corev1.Node{
 		ObjectMeta: metav1.ObjectMeta{Name: n.name, Labels: map[string]string{corev1.LabelHostname: n.name}},
 		Status: corev1.NodeStatus{
-			Capacity: room, Allocatable: room,
-			Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue, Reason: "Lab"}},
+			Capacity:    room,
+			Allocatable: room,
+			Conditions:  []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue, Reason: "Lab"}},
 		},
 	}, metav1.CreateOptions{})
 	if err != nil {
@@ -157,8 +158,10 @@ func (n *draNode) issue() string {
 	pod, err := pods.Create(n.t.Context(), &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: agentAccount + "-" + n.name},
 		Spec: corev1.PodSpec{
-			NodeName: n.name, ServiceAccountName: agentAccount, Containers: []corev1.Container{{Name: "agent", Image: "weft"}},
-			Tolerations: []corev1.Toleration{{Operator: corev1.TolerationOpExists}},
+			NodeName:           n.name,
+			ServiceAccountName: agentAccount,
+			Containers:         []corev1.Container{{Name: "agent", Image: "weft"}},
+			Tolerations:        []corev1.Toleration{{Operator: corev1.TolerationOpExists}},
 		},
 	}, metav1.CreateOptions{})
 	if err != nil {

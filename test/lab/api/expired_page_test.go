@@ -49,8 +49,13 @@ func TestListStartsAgainAfterEtcdIsCompacted(t *testing.T) {
 	var listed atomic.Int64
 	var events *watch.Cache[*corev1.Event, string]
 	events = watch.New(api, watch.Config[*corev1.Event, string]{
-		What: "events", Kind: corev1.SchemeGroupVersion.WithKind("Event"), Resource: "events", Object: &corev1.Event{}, List: &corev1.EventList{},
-		Namespace: namespace, Page: 1,
+		What:      "events",
+		Kind:      corev1.SchemeGroupVersion.WithKind("Event"),
+		Resource:  "events",
+		Object:    &corev1.Event{},
+		List:      &corev1.EventList{},
+		Namespace: namespace,
+		Page:      1,
 		Trim: func(e *corev1.Event) *string {
 			compact() // between the first two pages
 			return &e.Name

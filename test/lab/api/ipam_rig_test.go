@@ -103,7 +103,9 @@ func (r *ipamRig) store(node string) *lease.API {
 func (r *ipamRig) allocator(node string) *lease.Allocator {
 	r.t.Helper()
 	return lease.New(lease.Config{
-		Store: r.store(node), Node: node, Journal: func() (string, error) { return "journal", nil },
+		Store:   r.store(node),
+		Node:    node,
+		Journal: func() (string, error) { return "journal", nil },
 		Check: func(h lease.Holder, _ netip.Addr) (ipam.TokenState, error) {
 			if _, ok := r.undone.Load(h.Record); ok {
 				return ipam.TokenAbsent, nil
@@ -179,7 +181,8 @@ func (r *ipamRig) deletePod(pod lease.Reference) {
 func (r *ipamRig) claim(name string) lease.Claim {
 	r.t.Helper()
 	c, err := r.admin.CreateClaim(r.t.Context(), lease.Claim{
-		ObjectMeta: metav1.ObjectMeta{Namespace: r.namespace, Name: name}, Spec: lease.ClaimSpec{Network: "data", Interface: "net1"},
+		ObjectMeta: metav1.ObjectMeta{Namespace: r.namespace, Name: name},
+		Spec:       lease.ClaimSpec{Network: "data", Interface: "net1"},
 	})
 	r.must(err)
 	return c

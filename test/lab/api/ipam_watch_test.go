@@ -47,9 +47,11 @@ func (r *ipamRig) runAllocator(node string, conn *rest.Config, uses []lease.Use)
 	api, err := client.New(conn)
 	r.must(err)
 	a := lease.New(lease.Config{
-		Store: lease.NewAPI(api.JSON()), Node: node, Journal: func() (string, error) { return "journal", nil },
-		Check: func(lease.Holder, netip.Addr) (ipam.TokenState, error) { return ipam.TokenLive, nil },
-		InUse: func() ([]lease.Use, error) { return uses, nil },
+		Store:   lease.NewAPI(api.JSON()),
+		Node:    node,
+		Journal: func() (string, error) { return "journal", nil },
+		Check:   func(lease.Holder, netip.Addr) (ipam.TokenState, error) { return ipam.TokenLive, nil },
+		InUse:   func() ([]lease.Use, error) { return uses, nil },
 	})
 	watch := addresses.WatchLeases(api, node, a, slog.New(slog.DiscardHandler))
 	var running sync.WaitGroup

@@ -90,12 +90,16 @@ func (r *servicesRig) pod(app, name, ips string, ready corev1.ConditionStatus) *
 	r.t.Helper()
 	pod, err := r.kube.CoreV1().Pods(r.ns).Create(r.t.Context(), realistic.Pod(&corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{
-			Name: name, Labels: map[string]string{"app": app},
+			Name:        name,
+			Labels:      map[string]string{"app": app},
 			Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": "data", networkStatus: r.networkStatus(ips)},
 		},
 		Spec: corev1.PodSpec{
-			NodeName: "n1", Hostname: name, Subdomain: app, TerminationGracePeriodSeconds: new(int64(0)),
-			Containers: []corev1.Container{{Name: "c", Image: "unused", Ports: []corev1.ContainerPort{{Name: "sql", ContainerPort: 5432}}}},
+			NodeName:                      "n1",
+			Hostname:                      name,
+			Subdomain:                     app,
+			TerminationGracePeriodSeconds: new(int64(0)),
+			Containers:                    []corev1.Container{{Name: "c", Image: "unused", Ports: []corev1.ContainerPort{{Name: "sql", ContainerPort: 5432}}}},
 		},
 	}), metav1.CreateOptions{})
 	r.must(err)

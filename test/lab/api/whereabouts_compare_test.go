@@ -116,7 +116,9 @@ func weftResults(t *testing.T, k whereaboutsKeys) (all []comparedResult) {
 		return nil
 	}
 	allocator := lease.New(lease.Config{
-		Store: lease.NewMemory(), Node: "takeover", Log: slog.New(slog.DiscardHandler),
+		Store:   lease.NewMemory(),
+		Node:    "takeover",
+		Log:     slog.New(slog.DiscardHandler),
 		Journal: func() (string, error) { return "journal", nil },
 		Check:   func(lease.Holder, netip.Addr) (ipam.TokenState, error) { return ipam.TokenLive, nil },
 	})

@@ -273,9 +273,11 @@ func TestWhereaboutsInstalledLater(t *testing.T) {
 	}
 	eventually.Within(t, time.Minute, "a new pool to be denied", func() error {
 		err := r.api.Do(t.Context(), rest.Request{
-			Method: http.MethodPost, Resource: rest.NewResource("IPPool", "whereabouts.cni.cncf.io/v1alpha1", "ippools"), Namespace: r.ns,
-			Query: url.Values{"dryRun": {"All"}},
-			Body:  json.RawMessage(`{"apiVersion":"whereabouts.cni.cncf.io/v1alpha1","kind":"IPPool","metadata":{"name":"new"}}`),
+			Method:    http.MethodPost,
+			Resource:  rest.NewResource("IPPool", "whereabouts.cni.cncf.io/v1alpha1", "ippools"),
+			Namespace: r.ns,
+			Query:     url.Values{"dryRun": {"All"}},
+			Body:      json.RawMessage(`{"apiVersion":"whereabouts.cni.cncf.io/v1alpha1","kind":"IPPool","metadata":{"name":"new"}}`),
 		}, nil)
 		if rest.Code(err) != http.StatusForbidden {
 			return errors.Join(errors.New("not denied"), err)

@@ -45,7 +45,11 @@ func addresses(format string, n int) []netip.Addr {
 // a StatefulSet.
 func healthy() audit.Snapshot {
 	s := audit.Snapshot{Networks: []audit.Network{{
-		Name: "data", Subnets: []netip.Prefix{netip.MustParsePrefix("10.70.0.0/24")}, Leased: true, Sticky: true, Published: true,
+		Name:      "data",
+		Subnets:   []netip.Prefix{netip.MustParsePrefix("10.70.0.0/24")},
+		Leased:    true,
+		Sticky:    true,
+		Published: true,
 	}}}
 	exclude(&s, 0)
 	for n := 1; n <= 2; n++ {
@@ -55,7 +59,9 @@ func healthy() audit.Snapshot {
 		s.Sandboxes = append(s.Sandboxes, audit.Sandbox{Node: "n1", Path: name, Links: []audit.Link{eth0, net1}})
 		s.Pods = append(s.Pods, corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{
-				Namespace: "ns", Name: name, UID: types.UID(name),
+				Namespace: "ns",
+				Name:      name,
+				UID:       types.UID(name),
 				Annotations: map[string]string{networks: "data", status: fmt.Sprintf(
 					`[{"interface":"eth0","mac":"a","ips":["%s"],"default":true},{"name":"ns/data","interface":"net1","mac":"b","ips":["%s"]}]`,
 					eth0.Addresses[0], net1.Addresses[0])},

@@ -124,8 +124,10 @@ func (f *fleet) fill(ctx context.Context, subnet string, leases int, order strin
 // node returns a function that makes one allocation with a new node's allocator.
 func (f *fleet) node(ctx context.Context, r ipam.Request) func() error {
 	allocator := lease.New(lease.Config{
-		Store: f.store, Node: fmt.Sprint("node-", mathrand.Uint64()), Journal: func() (string, error) { return "journal", nil },
-		Check: func(lease.Holder, netip.Addr) (ipam.TokenState, error) { return ipam.TokenLive, nil },
+		Store:   f.store,
+		Node:    fmt.Sprint("node-", mathrand.Uint64()),
+		Journal: func() (string, error) { return "journal", nil },
+		Check:   func(lease.Holder, netip.Addr) (ipam.TokenState, error) { return ipam.TokenLive, nil },
 	})
 	return func() error {
 		r.Tokens = []string{rand.Text()}

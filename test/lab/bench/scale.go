@@ -144,8 +144,13 @@ func otherLease(i int, node string) *lease.Lease {
 	id := fmt.Sprintf("%064x", i)
 	address := netip.AddrFrom4([4]byte{10, byte(128 + i>>16), byte(i >> 8), byte(i)})
 	return lease.Object("", namespace+"/other", address, lease.Holder{
-		Node: node, Journal: id[32:], Record: "attachments/" + id, Token: id[32:], Container: id, Interface: "net1",
-		Pod: lease.Reference{Namespace: namespace, Name: fmt.Sprint("other-", i), UID: string(uuid.NewUUID())},
+		Node:      node,
+		Journal:   id[32:],
+		Record:    "attachments/" + id,
+		Token:     id[32:],
+		Container: id,
+		Interface: "net1",
+		Pod:       lease.Reference{Namespace: namespace, Name: fmt.Sprint("other-", i), UID: string(uuid.NewUUID())},
 	})
 }
 

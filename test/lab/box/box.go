@@ -136,8 +136,12 @@ func Connect(name string, conn net.Conn) *Box { return newClient(name, nil, conn
 
 func newClient(name string, pid1 *exec.Cmd, conn net.Conn) *Box {
 	b := &Box{
-		name: name, cmd: pid1, conn: conn, gone: make(chan struct{}),
-		pending: map[int]chan error{}, running: map[string]*Running{},
+		name:    name,
+		cmd:     pid1,
+		conn:    conn,
+		gone:    make(chan struct{}),
+		pending: map[int]chan error{},
+		running: map[string]*Running{},
 	}
 	go b.readLoop()
 	return b

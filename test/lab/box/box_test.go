@@ -67,8 +67,10 @@ func newBox(t *testing.T, listeners ...*net.TCPListener) *Box {
 func shell(t *testing.T, name, script string) Process {
 	t.Helper()
 	return Process{
-		Name: name, Args: []string{"/bin/sh", "-c", script},
-		Env: []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin"}, Log: filepath.Join(t.TempDir(), name),
+		Name: name,
+		Args: []string{"/bin/sh", "-c", script},
+		Env:  []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin"},
+		Log:  filepath.Join(t.TempDir(), name),
 	}
 }
 
@@ -168,9 +170,13 @@ func TestRoot(t *testing.T) {
 		t.Fatal(err)
 	}
 	err := b.SetRoot(Root{
-		Hostname: "inside", Size: "16m", Memory: []string{"/run", "/tmp"}, Fresh: []string{"/var/lib/fresh", "/etc/cni"},
-		Bind: map[string]string{"/lab/bound": source}, Copy: map[string]string{"/lab/copied": source},
-		Write: map[string][]byte{"/var/lib/fresh/written": []byte("text")},
+		Hostname: "inside",
+		Size:     "16m",
+		Memory:   []string{"/run", "/tmp"},
+		Fresh:    []string{"/var/lib/fresh", "/etc/cni"},
+		Bind:     map[string]string{"/lab/bound": source},
+		Copy:     map[string]string{"/lab/copied": source},
+		Write:    map[string][]byte{"/var/lib/fresh/written": []byte("text")},
 	})
 	if err != nil {
 		t.Fatal(err)

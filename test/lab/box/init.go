@@ -116,8 +116,10 @@ func (s *server) start(p Process) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	pid, err := syscall.ForkExec(p.Args[0], p.Args, &syscall.ProcAttr{
-		Dir: "/", Env: p.Env, Files: []uintptr{null.Fd(), log.Fd(), log.Fd()},
-		Sys: &syscall.SysProcAttr{Setsid: true},
+		Dir:   "/",
+		Env:   p.Env,
+		Files: []uintptr{null.Fd(), log.Fd(), log.Fd()},
+		Sys:   &syscall.SysProcAttr{Setsid: true},
 	})
 	if err != nil {
 		return fmt.Errorf("start %s: %w", p.Args[0], err)

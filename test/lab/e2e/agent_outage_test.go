@@ -86,7 +86,9 @@ func TestAgentKilled(t *testing.T) {
 	}
 	const total = 60
 	c := &churn{
-		rig: r, parallel: 12, links: 2,
+		rig:      r,
+		parallel: 12,
+		links:    2,
 		networks: func(n int) string { return []string{"one, two", ""}[n%2] },
 		more:     func(created int) bool { return created < total },
 		at: map[int]func(){
@@ -111,7 +113,9 @@ func TestAgentReplaced(t *testing.T) {
 	rollouts := 0
 	old := r.agentPID()
 	c := &churn{
-		rig: r, parallel: 4, links: 1,
+		rig:      r,
+		parallel: 4,
+		links:    1,
 		networks: func(n int) string { return []string{"bridge", "bridge", ""}[n%3] },
 	}
 	// Keep creating pods during each rollout, and a few more after the last.

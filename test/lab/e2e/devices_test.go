@@ -265,7 +265,9 @@ func (p *nics) register() {
 	}
 	defer conn.Close()
 	_, err = deviceplugin.NewRegistrationClient(conn).Register(r.t.Context(), &deviceplugin.RegisterRequest{
-		Version: deviceplugin.Version, Endpoint: endpoint, ResourceName: nicResource,
+		Version:      deviceplugin.Version,
+		Endpoint:     endpoint,
+		ResourceName: nicResource,
 	})
 	if err != nil {
 		r.t.Fatal("register the device plugin: ", err)
@@ -308,7 +310,9 @@ func (p *nics) ListAndWatch(_ *deviceplugin.Empty, to grpc.ServerStreamingServer
 	res := &deviceplugin.ListAndWatchResponse{}
 	for i, id := range p.devices {
 		res.Devices = append(res.Devices, &deviceplugin.Device{
-			ID: id, Health: deviceplugin.Healthy, Topology: &deviceplugin.TopologyInfo{Nodes: []*deviceplugin.NUMANode{{ID: int64(i % 2)}}},
+			ID:       id,
+			Health:   deviceplugin.Healthy,
+			Topology: &deviceplugin.TopologyInfo{Nodes: []*deviceplugin.NUMANode{{ID: int64(i % 2)}}},
 		})
 	}
 	if err := to.Send(res); err != nil {

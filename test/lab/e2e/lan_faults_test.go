@@ -46,8 +46,11 @@ func TestLANFaults(t *testing.T) {
 
 // gatewayBridgeFaults make a node answer ARP for the router.
 var gatewayBridgeFaults = []lanCase{{
-	name: "gateway-bridge", config: strings.Replace(lanWithRoute, onMaster, `"type":"bridge","bridge":"b$M","isGateway":true`, 1),
-	before: lanChange{nodes: withUplink}, from: fromOutside, sends: "busybox arping -D -w2 -I $M $N.1; " + pingFromFar,
+	name:   "gateway-bridge",
+	config: strings.Replace(lanWithRoute, onMaster, `"type":"bridge","bridge":"b$M","isGateway":true`, 1),
+	before: lanChange{nodes: withUplink},
+	from:   fromOutside,
+	sends:  "busybox arping -D -w2 -I $M $N.1; " + pingFromFar,
 	asks: []lanQuestion{
 		ask(explainPod, 0, "has an uplink on n1", "remove isGateway", "ip address delete ADDRESS/LENGTH dev BRIDGE"),
 		ask(checkNetwork, 0, "[gateway-bridge-with-uplink] weft: starting", "Warning:", "No gateway was reached").without("$N.1 answers"),

@@ -99,7 +99,8 @@ func (r *machineRig) on(script string) string {
 // agent runs a command in the VM's agent container.
 func (r *machineRig) agent(args ...string) (string, error) {
 	pods, err := r.kube.CoreV1().Pods(agentNamespace).List(r.ctx(), metav1.ListOptions{
-		LabelSelector: "app.kubernetes.io/component=agent", FieldSelector: "status.phase=Running,spec.nodeName=" + r.machine.Name,
+		LabelSelector: "app.kubernetes.io/component=agent",
+		FieldSelector: "status.phase=Running,spec.nodeName=" + r.machine.Name,
 	})
 	if err != nil {
 		return "", err

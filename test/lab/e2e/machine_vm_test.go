@@ -91,8 +91,10 @@ func asClaimingLauncher(pod *corev1.Pod) {
 	c := &pod.Spec.Containers[0]
 	c.Resources.Claims = []corev1.ResourceClaim{{Name: "vf", Request: "net"}}
 	c.SecurityContext = &corev1.SecurityContext{
-		RunAsUser: &qemu, RunAsGroup: &qemu, AllowPrivilegeEscalation: new(false),
-		Capabilities: &corev1.Capabilities{Drop: []corev1.Capability{"ALL"}},
+		RunAsUser:                &qemu,
+		RunAsGroup:               &qemu,
+		AllowPrivilegeEscalation: new(false),
+		Capabilities:             &corev1.Capabilities{Drop: []corev1.Capability{"ALL"}},
 	}
 }
 

@@ -43,7 +43,9 @@ const (
 )
 
 var nadResource = schema.GroupVersionResource{
-	Group: "k8s.cni.cncf.io", Version: "v1", Resource: "network-attachment-definitions",
+	Group:    "k8s.cni.cncf.io",
+	Version:  "v1",
+	Resource: "network-attachment-definitions",
 }
 
 // installed installs Weft once per test binary.
@@ -130,9 +132,11 @@ func (r *rig) podSpec(name, networks string, change ...func(*corev1.Pod)) *corev
 	pod := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Namespace: r.ns, Name: name},
 		Spec: corev1.PodSpec{
-			NodeName: r.node.Name, TerminationGracePeriodSeconds: new(int64(0)), EnableServiceLinks: new(false),
-			AutomountServiceAccountToken: new(false),
-			Containers:                   []corev1.Container{{Name: "main", Image: image.BusyboxName}},
+			NodeName:                      r.node.Name,
+			TerminationGracePeriodSeconds: new(int64(0)),
+			EnableServiceLinks:            new(false),
+			AutomountServiceAccountToken:  new(false),
+			Containers:                    []corev1.Container{{Name: "main", Image: image.BusyboxName}},
 		},
 	}
 	if networks != "" {

@@ -73,7 +73,9 @@ func callRuntime(call string) error {
 		return json.NewEncoder(os.Stdout).Encode(all)
 	case "ADD":
 		result, err := cni.AddNetworkList(ctx, list, &libcni.RuntimeConf{
-			ContainerID: c.ContainerID, NetNS: c.NetNS, IfName: ifName,
+			ContainerID: c.ContainerID,
+			NetNS:       c.NetNS,
+			IfName:      ifName,
 			Args: [][2]string{
 				{"IgnoreUnknown", "1"},
 				{"K8S_POD_NAMESPACE", c.Pod[0]},
@@ -98,7 +100,11 @@ func callRuntime(call string) error {
 		}
 		a := all[i]
 		return cni.CheckNetworkList(ctx, list, &libcni.RuntimeConf{
-			ContainerID: a.ContainerID, NetNS: a.NetNS, IfName: a.IfName, Args: a.CniArgs, CapabilityArgs: a.CapabilityArgs,
+			ContainerID:    a.ContainerID,
+			NetNS:          a.NetNS,
+			IfName:         a.IfName,
+			Args:           a.CniArgs,
+			CapabilityArgs: a.CapabilityArgs,
 		})
 	case "STATUS":
 		return cni.GetStatusNetworkList(ctx, list)

@@ -74,7 +74,10 @@ func StartPod(ctx context.Context, root, boot, uid string, log *os.File) (_ *Pod
 		}
 	}()
 	if err := b.Run(ctx, box.Process{
-		Name: "layout", Args: []string{"/bin/sh", "-c", layout, "layout", root, boot}, Env: os.Environ(), Log: log.Name(),
+		Name: "layout",
+		Args: []string{"/bin/sh", "-c", layout, "layout", root, boot},
+		Env:  os.Environ(),
+		Log:  log.Name(),
 	}); err != nil {
 		return nil, err
 	}
@@ -96,7 +99,9 @@ func (p *Pod) StartLibvirt(ctx context.Context) error {
 	p.n++
 	const start = `echo 0 > "$1/cgroup.procs"; shift; exec "$@"`
 	run, err := p.box.Start(box.Process{
-		Name: fmt.Sprint("libvirtd", p.n), Env: os.Environ(), Log: p.log.Name(),
+		Name: fmt.Sprint("libvirtd", p.n),
+		Env:  os.Environ(),
+		Log:  p.log.Name(),
 		Args: append([]string{"/bin/sh", "-c", start, "start", p.cgroup}, asQEMU("/usr/sbin/libvirtd")...),
 	})
 	if err != nil {
@@ -127,7 +132,10 @@ ip tuntap add "$tap" mode tap user 107
 ip link set "$tap" master "k6t-$tap" up
 for address; do ip address add "$address" dev "k6t-$tap"; done`
 	return p.box.Run(ctx, box.Process{
-		Name: name, Args: append([]string{"/bin/sh", "-c", script, "tap", name}, addresses...), Env: os.Environ(), Log: p.log.Name(),
+		Name: name,
+		Args: append([]string{"/bin/sh", "-c", script, "tap", name}, addresses...),
+		Env:  os.Environ(),
+		Log:  p.log.Name(),
 	})
 }
 

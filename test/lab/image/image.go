@@ -47,7 +47,9 @@ func Busybox() (Image, error) {
 		links["bin/"+name] = "busybox"
 	}
 	return Image{
-		Name: BusyboxName, Files: map[string]string{"bin/busybox": program}, Links: links,
+		Name:       BusyboxName,
+		Files:      map[string]string{"bin/busybox": program},
+		Links:      links,
 		Entrypoint: []string{"/bin/sleep", "1000000"},
 	}, nil
 }

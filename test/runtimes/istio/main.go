@@ -27,10 +27,17 @@ import (
 func main() {
 	a := os.Args
 	cfg := &config.InstallConfig{
-		MountedCNINetDir: a[1], CNIBinTargetDirs: []string{a[2]}, ChainedCNIPlugin: true,
-		CNIAgentRunDir: a[3], CNIBinSourceDir: filepath.Join(a[3], "bin"), K8sServiceAccountPath: filepath.Join(a[3], "account"),
+		MountedCNINetDir:      a[1],
+		CNIBinTargetDirs:      []string{a[2]},
+		ChainedCNIPlugin:      true,
+		CNIAgentRunDir:        a[3],
+		CNIBinSourceDir:       filepath.Join(a[3], "bin"),
+		K8sServiceAccountPath: filepath.Join(a[3], "account"),
 		// The installer only writes this address into a kubeconfig.
-		K8sServiceHost: "127.0.0.1", K8sServicePort: "1", SkipTLSVerify: true, KubeconfigMode: 0o600,
+		K8sServiceHost: "127.0.0.1",
+		K8sServicePort: "1",
+		SkipTLSVerify:  true,
+		KubeconfigMode: 0o600,
 	}
 	if len(a) > 4 {
 		cfg.AmbientEnabled = true

@@ -46,7 +46,11 @@ func run(plugin ocicni.CNIPlugin, step, netns, name, networks string) error {
 		annotations["k8s.v1.cni.cncf.io/networks"] = networks
 	}
 	pod := ocicni.PodNetwork{
-		Namespace: "default", Name: name, UID: "uid-" + name, ID: "cid-" + name, NetNS: netns,
+		Namespace:     "default",
+		Name:          name,
+		UID:           "uid-" + name,
+		ID:            "cid-" + name,
+		NetNS:         netns,
 		RuntimeConfig: map[string]ocicni.RuntimeConfig{plugin.GetDefaultNetworkName(): {PodAnnotations: &annotations}},
 	}
 	switch step {

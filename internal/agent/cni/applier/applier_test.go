@@ -116,12 +116,17 @@ func newNode(pod applier.PodState, dead bool, keys ...journal.Key) *node {
 	n := &node{synced: make(chan struct{}), records: map[journal.Key]*recordwatch.Sandbox{}, pod: pod, answer: done}
 	close(n.synced)
 	n.records["w-eth0"] = &recordwatch.Sandbox{ // a running sandbox
-		Sandbox: &record.Sandbox{Key: "w-eth0", Finished: true, Body: record.Body{Host: "host"}}, Begun: time.Unix(2, 0),
+		Sandbox: &record.Sandbox{Key: "w-eth0", Finished: true, Body: record.Body{Host: "host"}},
+		Begun:   time.Unix(2, 0),
 	}
 	for _, key := range keys {
 		n.records[key] = &recordwatch.Sandbox{
-			Sandbox: &record.Sandbox{Key: key, Finished: true}, PodNamespace: "default", PodName: "p", PodUID: "u-" + string(key),
-			Begun: time.Unix(1, 0), Dead: dead,
+			Sandbox:      &record.Sandbox{Key: key, Finished: true},
+			PodNamespace: "default",
+			PodName:      "p",
+			PodUID:       "u-" + string(key),
+			Begun:        time.Unix(1, 0),
+			Dead:         dead,
 		}
 	}
 	return n
@@ -280,7 +285,11 @@ func TestRetries(t *testing.T) {
 		cleanup.Go(func() { a.RunCleanup(ctx) })
 		time.Sleep(5 * time.Second)
 		want := []applier.Retry{{
-			Key: "a-eth0", Begun: time.Unix(1, 0), Tries: 1, Until: n.begin.Add(11 * time.Second), Reason: "failed: the plugin is not there",
+			Key:    "a-eth0",
+			Begun:  time.Unix(1, 0),
+			Tries:  1,
+			Until:  n.begin.Add(11 * time.Second),
+			Reason: "failed: the plugin is not there",
 		}}
 		if diff := cmp.Diff(want, a.Retries()); diff != "" {
 			t.Error(diff)

@@ -96,7 +96,8 @@ func (a *Applier) warnDisabled(s *recordwatch.Sandbox, p *plugState, req Request
 	}
 	p.warned = true
 	a.opts.Emit(s.Pod(), planner.Event{
-		Reason: ReasonHotPlugDisabled, Message: "The change to annotation " + plan.NetworksAnnotation + " was not applied because " + why,
+		Reason:  ReasonHotPlugDisabled,
+		Message: "The change to annotation " + plan.NetworksAnnotation + " was not applied because " + why,
 	})
 }
 

@@ -41,16 +41,22 @@ type runner struct {
 
 func newRunner(annotation string) *runner {
 	return &runner{
-		annotation: annotation, answer: func() (apply.Response, error) { return apply.Response{Outcome: apply.Done}, nil },
+		annotation: annotation,
+		answer:     func() (apply.Response, error) { return apply.Response{Outcome: apply.Done}, nil },
 		sandbox: &recordwatch.Sandbox{
 			Sandbox: &record.Sandbox{
-				Key: "c-eth0", Finished: true, Body: record.Body{Host: "host"},
+				Key:      "c-eth0",
+				Finished: true,
+				Body:     record.Body{Host: "host"},
 				Attachments: []record.Attachment{
 					{Attachment: plan.Attachment{Network: "pods", IfName: "eth0", Default: true}, Attempted: true, Done: true},
 					{Attachment: plan.Attachment{Network: "ns/neta", IfName: "net1", Selected: true}, Attempted: true, Done: true},
 				},
 			},
-			PodNamespace: "ns", PodName: "p", PodUID: "u", Begun: time.Unix(1, 0),
+			PodNamespace: "ns",
+			PodName:      "p",
+			PodUID:       "u",
+			Begun:        time.Unix(1, 0),
 		},
 	}
 }
@@ -86,7 +92,9 @@ func (r *runner) has(pairs ...string) {
 	inner.Attachments = inner.Attachments[:1:1]
 	for i := 0; i < len(pairs); i += 2 {
 		inner.Attachments = append(inner.Attachments, record.Attachment{
-			Attachment: plan.Attachment{Network: pairs[i], Asked: pairs[i+1], Selected: true}, Attempted: true, Done: true,
+			Attachment: plan.Attachment{Network: pairs[i], Asked: pairs[i+1], Selected: true},
+			Attempted:  true,
+			Done:       true,
 		})
 	}
 	r.sandbox = &now
@@ -103,7 +111,9 @@ func (r *runner) follow(t *testing.T, d time.Duration, steps ...func(*applier.Ap
 	t.Helper()
 	r.begin = time.Now()
 	a := applier.New(applier.Options{
-		Runner: r, Records: r, DisableHotPlug: r.disabled,
+		Runner:         r,
+		Records:        r,
+		DisableHotPlug: r.disabled,
 		Requested: func(ref planner.PodRef) (applier.Request, bool) {
 			r.mu.Lock()
 			defer r.mu.Unlock()

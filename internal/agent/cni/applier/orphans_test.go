@@ -27,7 +27,12 @@ func TestOrphanDetector(t *testing.T) {
 	dead := []observation{{Key: "a-eth0", Begun: begin, PodUID: "u", Finished: true, Dead: true, Pod: PodExists}}
 	two := func(finished, dead bool) []observation {
 		return append(one(PodExists), observation{
-			Key: "b-eth0", Begun: begin.Add(time.Second), PodUID: "u", Finished: finished, Dead: dead, Pod: PodExists,
+			Key:      "b-eth0",
+			Begun:    begin.Add(time.Second),
+			PodUID:   "u",
+			Finished: finished,
+			Dead:     dead,
+			Pod:      PodExists,
 		})
 	}
 	recreated := one(PodMissing)

@@ -140,7 +140,8 @@ func (n *realNode) startCleanup() *applier.Applier {
 	log := slog.New(slog.DiscardHandler)
 	observer := recordwatch.New(n.at("state"), log)
 	cleanup := applier.New(applier.Options{
-		Runner: applier.Plugin{Binary: n.bin, Conf: n.at("list")}, Records: observer,
+		Runner:   applier.Plugin{Binary: n.bin, Conf: n.at("list")},
+		Records:  observer,
 		PodState: func(planner.PodRef) applier.PodState { return applier.PodExists },
 	}, log)
 	ctx, cancel := context.WithCancel(n.t.Context())

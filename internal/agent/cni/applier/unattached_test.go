@@ -48,10 +48,12 @@ func TestPodWithoutRecord(t *testing.T) {
 				r.sandbox.Dead = tt.dead
 				r.answer = func() (apply.Response, error) { return tt.answer, tt.err }
 				a := applier.New(applier.Options{
-					Runner: r, Records: r, DisableHotPlug: tt.disabled,
-					Requested:  func(planner.PodRef) (applier.Request, bool) { return applier.Request{}, false },
-					Unreported: func() []applier.UnreportedPod { return []applier.UnreportedPod{tt.pod} },
-					Emit:       func(_ planner.PodRef, e planner.Event) { r.events = append(r.events, e.Reason+": "+e.Message) },
+					Runner:         r,
+					Records:        r,
+					DisableHotPlug: tt.disabled,
+					Requested:      func(planner.PodRef) (applier.Request, bool) { return applier.Request{}, false },
+					Unreported:     func() []applier.UnreportedPod { return []applier.UnreportedPod{tt.pod} },
+					Emit:           func(_ planner.PodRef, e planner.Event) { r.events = append(r.events, e.Reason+": "+e.Message) },
 				}, slog.New(slog.DiscardHandler))
 				ctx, cancel := context.WithTimeout(t.Context(), 35*time.Second) // attempts after 10 and 20 seconds
 				defer cancel()

@@ -125,8 +125,11 @@ func TestValidate(t *testing.T) {
 	}
 
 	o := conflist.Options{
-		ConfName: "x/00-weft.conf", PrimaryConf: "10.conf", StateDir: "state", BinDir: "bin",
-		Extra: map[string]json.RawMessage{},
+		ConfName:    "x/00-weft.conf",
+		PrimaryConf: "10.conf",
+		StateDir:    "state",
+		BinDir:      "bin",
+		Extra:       map[string]json.RawMessage{},
 	}
 	for _, k := range []string{
 		"type", "name", "cniVersion", "delegates", "kubeconfig", "agentSocket", "clusterNetwork", "manifests", "capabilities",

@@ -41,7 +41,10 @@ func helper(verb, dir string) error {
 // optionsIn places all of a node's paths under dir.
 func optionsIn(dir string) install.Options {
 	return install.Options{
-		ConfDir: dir + "/net.d", BinDir: dir + "/bin", StateDir: dir + "/state", Source: dir + "/image/weft-cni",
+		ConfDir:     dir + "/net.d",
+		BinDir:      dir + "/bin",
+		StateDir:    dir + "/state",
+		Source:      dir + "/image/weft-cni",
 		AgentSocket: dir + "/agent.sock",
 	}
 }

@@ -64,7 +64,11 @@ func (h *host) primary(more map[string]any) {
 	path := h.ConfDir + "/10-pa.conflist"
 	must(h.T, os.WriteFile(path, b, 0o600))
 	b, err = conflist.Render(conflist.Options{
-		ConfDir: h.ConfDir, PrimaryConf: path, AgentSocket: h.AgentSocket, StateDir: h.StateDir, BinDir: h.BinDir,
+		ConfDir:     h.ConfDir,
+		PrimaryConf: path,
+		AgentSocket: h.AgentSocket,
+		StateDir:    h.StateDir,
+		BinDir:      h.BinDir,
 	}, b)
 	must(h.T, err)
 	must(h.T, os.WriteFile(h.published(), b, 0o600))

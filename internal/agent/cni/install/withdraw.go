@@ -233,7 +233,12 @@ func (w *Withdrawal) undoIfDeleted(ctx context.Context, u *uninstall, a Attached
 		return answer, err
 	}
 	request, err := json.Marshal(apply.Request{
-		Version: apply.Version, Task: apply.Undo, Conf: u.applyConf(), Key: a.Key, Begun: a.begun, ResultsDir: w.ResultsDir,
+		Version:    apply.Version,
+		Task:       apply.Undo,
+		Conf:       u.applyConf(),
+		Key:        a.Key,
+		Begun:      a.begun,
+		ResultsDir: w.ResultsDir,
 	})
 	if err != nil {
 		return answer, err

@@ -32,7 +32,8 @@ func newRecords(t *testing.T) Records {
 	}
 	defer rec.Close()
 	body, err := json.Marshal(record.Body{Plan: plan.Plan{PodUID: "u1", Attachments: []plan.Attachment{{IPAM: &ipam.Request{
-		Tokens: []string{"t1"}, Static: []ipam.Address{{Address: netip.MustParsePrefix("10.9.0.5/16")}},
+		Tokens: []string{"t1"},
+		Static: []ipam.Address{{Address: netip.MustParsePrefix("10.9.0.5/16")}},
 	}}}}})
 	err = errors.Join(err, rec.Begin(journal.Intent{Version: record.Version, Boot: r.Boot, Body: body}),
 		os.WriteFile(store.Path("bad-eth0"), []byte("garbage\ngarbage\n"), 0o600))

@@ -34,7 +34,9 @@ func TestChangesWhileAgentDown(t *testing.T) {
 				var kept []PodEntries
 				seen := make(chan struct{})
 				r.checkpoint = &Checkpoint{
-					Load: func() []PodEntries { return kept }, Save: func(all []PodEntries) { kept = all }, After: []<-chan struct{}{seen},
+					Load:  func() []PodEntries { return kept },
+					Save:  func(all []PodEntries) { kept = all },
+					After: []<-chan struct{}{seen},
 				}
 				r.restart()
 				close(seen)

@@ -319,15 +319,19 @@ func (r *records) drop(s *recordwatch.Sandbox) {
 func sandbox(id, name, uid, address string, more ...string) *recordwatch.Sandbox {
 	s := &recordwatch.Sandbox{
 		Sandbox:      &record.Sandbox{Key: journal.Key(id + "-eth0")},
-		PodNamespace: "default", PodName: name, PodUID: uid, Begun: time.Now(),
+		PodNamespace: "default",
+		PodName:      name,
+		PodUID:       uid,
+		Begun:        time.Now(),
 	}
 	s.Body.Sandbox = plan.Sandbox{ContainerID: id, IfName: "eth0"}
 	for i, network := range append([]string{"defnet", "default/neta"}, more...) {
 		ifName := fmt.Sprint("eth", i)
 		s.Attachments = append(s.Attachments, record.Attachment{
 			Attachment: plan.Attachment{Network: network, IfName: ifName, Default: i == 0, Conf: netconf.Network{CNIVersion: "1.0.0"}},
-			Attempted:  true, Done: true,
-			Result: fmt.Appendf(nil, `{"cniVersion":"1.0.0","interfaces":[{"name":%q,"sandbox":"/n"}],"ips":[{"address":%q,"interface":0}]}`, ifName, address),
+			Attempted:  true,
+			Done:       true,
+			Result:     fmt.Appendf(nil, `{"cniVersion":"1.0.0","interfaces":[{"name":%q,"sandbox":"/n"}],"ips":[{"address":%q,"interface":0}]}`, ifName, address),
 		})
 	}
 	return s
@@ -381,7 +385,11 @@ func reportOf(s *recordwatch.Sandbox) protocol.ReportRequest {
 	req := protocol.ReportRequest{Sandbox: s.Body.Sandbox, PodNamespace: s.PodNamespace, PodName: s.PodName, PodUID: s.PodUID}
 	for _, a := range s.Attachments {
 		req.Attachments = append(req.Attachments, protocol.ReportAttachment{
-			Network: a.Network, IfName: a.IfName, Default: a.Default, CNIVersion: "1.0.0", Result: a.Result,
+			Network:    a.Network,
+			IfName:     a.IfName,
+			Default:    a.Default,
+			CNIVersion: "1.0.0",
+			Result:     a.Result,
 		})
 	}
 	return req

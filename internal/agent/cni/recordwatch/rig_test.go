@@ -150,7 +150,11 @@ func (w *writer) intent(boot, pod string, conf []byte, types ...[]string) {
 			n.Plugins = append(n.Plugins, netconf.Plugin{Type: typ, Conf: conf, Capabilities: map[string]bool{"ips": true}})
 		}
 		p.Attachments = append(p.Attachments, plan.Attachment{
-			Network: n.Name, IfName: fmt.Sprintf("eth%d", i), Default: i == 0, Conf: n, Args: "A=b",
+			Network:       n.Name,
+			IfName:        fmt.Sprintf("eth%d", i),
+			Default:       i == 0,
+			Conf:          n,
+			Args:          "A=b",
 			RuntimeConfig: map[string]json.RawMessage{"ips": json.RawMessage(`["10.0.0.1"]`), "CNIDeviceInfoFile": json.RawMessage(`"/d/cni/x"`)},
 		})
 	}

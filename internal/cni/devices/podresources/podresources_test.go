@@ -144,8 +144,9 @@ func (k *kubelet) pod(name string, containers ...string) {
 		r := &podresourcesv1.ContainerResources{Name: fmt.Sprint("c", i)}
 		for n, id := range words[1:] { // one NUMA node per device
 			r.Devices = append(r.Devices, &podresourcesv1.ContainerDevices{
-				ResourceName: words[0], DeviceIds: []string{id},
-				Topology: &podresourcesv1.TopologyInfo{Nodes: []*podresourcesv1.NUMANode{{ID: int64(n)}}},
+				ResourceName: words[0],
+				DeviceIds:    []string{id},
+				Topology:     &podresourcesv1.TopologyInfo{Nodes: []*podresourcesv1.NUMANode{{ID: int64(n)}}},
 			})
 		}
 		p.Containers = append(p.Containers, r)

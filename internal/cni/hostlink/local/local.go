@@ -39,8 +39,9 @@ func Candidates(all []kernel.Link) []hostlink.Link {
 	var links, veths []hostlink.Link
 	for _, l := range all {
 		link := hostlink.Link{
-			Name: l.Name, AltNames: l.AltNames,
-			Addrs: slices.DeleteFunc(slices.Clone(l.Addrs), func(p netip.Prefix) bool { return p.Addr().Is6() && p.Addr().IsLinkLocalUnicast() }),
+			Name:     l.Name,
+			AltNames: l.AltNames,
+			Addrs:    slices.DeleteFunc(slices.Clone(l.Addrs), func(p netip.Prefix) bool { return p.Addr().Is6() && p.Addr().IsLinkLocalUnicast() }),
 		}
 		if l.Kind == "veth" {
 			veths = append(veths, link)

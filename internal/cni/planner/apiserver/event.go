@@ -22,7 +22,12 @@ func (s *Source) Emit(pod planner.PodRef, e planner.Event) {
 		defer cancel()
 		// Events are best effort; the runtime receives any error directly.
 		_ = s.client.CreateEvent(ctx, &rest.Event{
-			About: rest.PodReference(pod.Namespace, pod.Name, pod.UID), Type: e.Type(), Reason: e.Reason, Message: e.Message, Detail: e.Detail, Time: now,
+			About:   rest.PodReference(pod.Namespace, pod.Name, pod.UID),
+			Type:    e.Type(),
+			Reason:  e.Reason,
+			Message: e.Message,
+			Detail:  e.Detail,
+			Time:    now,
 		})
 	})
 }

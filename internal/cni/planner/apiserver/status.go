@@ -19,8 +19,9 @@ func (s *Source) Annotate(ctx context.Context, pod planner.PodRef, annotation st
 		return err
 	}
 	err = rest.AnnotationUpdate{
-		Name: annotation, Value: value,
-		Get: func(ctx context.Context) (rest.Meta, error) { return s.matchingPod(ctx, pod, nil) },
+		Name:  annotation,
+		Value: value,
+		Get:   func(ctx context.Context) (rest.Meta, error) { return s.matchingPod(ctx, pod, nil) },
 		Patch: func(ctx context.Context, patch []rest.Op) error {
 			patched, err := s.client.PatchPod(ctx, pod.Namespace, pod.Name, "status", patch)
 			if err != nil {

@@ -81,8 +81,10 @@ const conf = `{"cniVersion":"1.0.0","name":"m","type":"weft-cni","delegates":[{"
 
 func sandbox(pod, uid string) plan.Sandbox {
 	return plan.Sandbox{
-		ContainerID: "cid1", IfName: "eth0", Netns: "/run/netns/x",
-		Args: "K8S_POD_NAMESPACE=default;K8S_POD_NAME=" + pod + ";K8S_POD_UID=" + uid,
+		ContainerID: "cid1",
+		IfName:      "eth0",
+		Netns:       "/run/netns/x",
+		Args:        "K8S_POD_NAMESPACE=default;K8S_POD_NAME=" + pod + ";K8S_POD_UID=" + uid,
 	}
 }
 
@@ -239,7 +241,8 @@ func TestApplyReadsThePod(t *testing.T) {
 	s.Apply(pod("web", "u1", "neta,netb"))
 	s.ResetRequests()
 	req := protocol.Request{Version: protocol.Version, Verb: protocol.VerbApply, Apply: &protocol.PlanRequest{
-		Conf: []byte(conf), Sandbox: sandbox("web", "u1"),
+		Conf:    []byte(conf),
+		Sandbox: sandbox("web", "u1"),
 	}}
 	ask := func() protocol.Response {
 		return planner.Handle(t.Context(), req, func(*netconf.Conf) (planner.Source, error) { return r.Source, nil }, nil)

@@ -41,7 +41,8 @@ func (a *Agent) EnableIPAM(t testing.TB, stateDir, weftCNI string) (binDir strin
 	defer a.mu.Unlock()
 	a.leases = lease.NewMemory()
 	a.allocator = lease.New(lease.Config{
-		Store: a.leases, Node: "node-a",
+		Store:   a.leases,
+		Node:    "node-a",
 		Journal: func() (string, error) { return id, nil },
 		Check: func(h lease.Holder, addr netip.Addr) (ipam.TokenState, error) {
 			return record.ReadToken(records, journal.Key(h.Record), journal.BootID(), h.Token, addr)

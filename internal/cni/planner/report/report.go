@@ -83,7 +83,9 @@ func AddedEvents(attachments []protocol.ReportAttachment) []planner.Event {
 		}
 		message := fmt.Sprintf("Add %s %v from %s", a.IfName, ips, a.Network)
 		events = append(events, planner.Event{
-			Reason: planner.ReasonAdded, Message: cnierr.Bound(message, planner.MaxMessage), Detail: cause.Detail{Network: a.Network, Interface: a.IfName},
+			Reason:  planner.ReasonAdded,
+			Message: cnierr.Bound(message, planner.MaxMessage),
+			Detail:  cause.Detail{Network: a.Network, Interface: a.IfName},
 		})
 	}
 	return events
@@ -95,8 +97,9 @@ func ConflictEvents(attachments []protocol.ReportAttachment) (events []planner.E
 	for _, a := range attachments {
 		for _, c := range a.Conflicts {
 			events = append(events, planner.Event{
-				Reason: planner.ReasonQuestioned, Message: fmt.Sprintf("network %s, interface %s: %v; %s", a.Network, a.IfName, c, remedy),
-				Detail: cause.Detail{Cause: cause.AddressInUse, Network: a.Network, Interface: a.IfName, Address: c.Address.String(), Remedy: remedy},
+				Reason:  planner.ReasonQuestioned,
+				Message: fmt.Sprintf("network %s, interface %s: %v; %s", a.Network, a.IfName, c, remedy),
+				Detail:  cause.Detail{Cause: cause.AddressInUse, Network: a.Network, Interface: a.IfName, Address: c.Address.String(), Remedy: remedy},
 			})
 		}
 	}

@@ -77,7 +77,12 @@ const ownStatus = `[
 
 func report1(errorOf *protocol.Error, attachments ...protocol.ReportAttachment) protocol.Request {
 	return protocol.Request{Verb: protocol.VerbReport, TimeoutMS: 10_000, Report: &protocol.ReportRequest{
-		Conf: []byte(`{"cniVersion":"1.0.0","name":"m","type":"weft-cni","delegates":[{"cniVersion":"1.0.0","name":"defnet","type":"pa"}]}`), PodNamespace: "default", PodName: "web", PodUID: "u1", Attachments: attachments, Error: errorOf,
+		Conf:         []byte(`{"cniVersion":"1.0.0","name":"m","type":"weft-cni","delegates":[{"cniVersion":"1.0.0","name":"defnet","type":"pa"}]}`),
+		PodNamespace: "default",
+		PodName:      "web",
+		PodUID:       "u1",
+		Attachments:  attachments,
+		Error:        errorOf,
 	}}
 }
 

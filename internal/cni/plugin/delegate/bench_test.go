@@ -31,7 +31,9 @@ func BenchmarkRun(b *testing.B) {
 	b.Run("chain", func(b *testing.B) {
 		r := delegate.New(nil, nil)
 		c := delegate.Call{Path: dir, Network: netconf.Network{
-			Name: "n", CNIVersion: "1.0.0", Plugins: []netconf.Plugin{{Type: "pa", Conf: conf}},
+			Name:       "n",
+			CNIVersion: "1.0.0",
+			Plugins:    []netconf.Plugin{{Type: "pa", Conf: conf}},
 		}, Started: func(int, delegate.Group) {}}
 		for b.Loop() {
 			if _, err := r.Add(b.Context(), c); err != nil {

@@ -273,7 +273,10 @@ func addResults(known []Attachment, root *os.Root, containerID, ifName string) (
 			continue
 		}
 		a := Attachment{Attachment: plan.Attachment{
-			Network: network.Name, IfName: f.IfName, Default: f.IfName == ifName, Conf: network,
+			Network: network.Name,
+			IfName:  f.IfName,
+			Default: f.IfName == ifName,
+			Conf:    network,
 		}}
 		a.apply(&f)
 		if a.Default {

@@ -87,9 +87,18 @@ func Parse(data []byte) ([]Entry, error) {
 		}
 		elem.Gateways = slices.DeleteFunc(elem.Gateways, func(a netip.Addr) bool { return !a.IsValid() }) // "" decodes to the zero Addr
 		entries = append(entries, Entry{
-			Index: i, Name: elem.Name, IfName: elem.IfName, MAC: elem.MAC, GUID: elem.GUID, IPs: elem.IPs,
-			Gateways: elem.Gateways, DeviceID: elem.DeviceID, ResourceName: elem.ResourceName, Conf: elem.Bytes,
-			Plugins: elem.pluginConfs(), IsList: len(elem.ConfList.Plugins) > 0,
+			Index:        i,
+			Name:         elem.Name,
+			IfName:       elem.IfName,
+			MAC:          elem.MAC,
+			GUID:         elem.GUID,
+			IPs:          elem.IPs,
+			Gateways:     elem.Gateways,
+			DeviceID:     elem.DeviceID,
+			ResourceName: elem.ResourceName,
+			Conf:         elem.Bytes,
+			Plugins:      elem.pluginConfs(),
+			IsList:       len(elem.ConfList.Plugins) > 0,
 		})
 	}
 	return entries, errors.Join(errs...)
@@ -121,9 +130,14 @@ func (e *Entry) attachment(podNetwork string) (Attachment, error) {
 		network.Name = name
 	}
 	return Attachment{Attachment: plan.Attachment{
-		Network: cmp.Or(e.Name, network.Name), IfName: e.ifName(podNetwork), Default: e.Index == 0, Conf: network,
-		RuntimeConfig: e.runtimeConfig(), Gateways: e.Gateways,
-		DeviceID: e.DeviceID, ResourceName: e.ResourceName,
+		Network:       cmp.Or(e.Name, network.Name),
+		IfName:        e.ifName(podNetwork),
+		Default:       e.Index == 0,
+		Conf:          network,
+		RuntimeConfig: e.runtimeConfig(),
+		Gateways:      e.Gateways,
+		DeviceID:      e.DeviceID,
+		ResourceName:  e.ResourceName,
 	}}, nil
 }
 

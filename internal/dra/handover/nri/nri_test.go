@@ -130,18 +130,25 @@ func newRig(t *testing.T, edit ...func(*nri.Config)) *rig {
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	r := &rig{
-		t: t, socket: filepath.Join(dir, "nri.sock"), connected: make(chan bool, 100), known: make(chan struct{}),
-		handover: &fakeHandover{errs: map[string]error{}, blocks: map[string]chan struct{}{}},
+		t:         t,
+		socket:    filepath.Join(dir, "nri.sock"),
+		connected: make(chan bool, 100),
+		known:     make(chan struct{}),
+		handover:  &fakeHandover{errs: map[string]error{}, blocks: map[string]chan struct{}{}},
 	}
 	cfg := nri.Config{
-		Socket: r.socket, Name: "networkdriver.cilium.io", Handover: r.handover, Recovered: r.known,
+		Socket:    r.socket,
+		Name:      "networkdriver.cilium.io",
+		Handover:  r.handover,
+		Recovered: r.known,
 		OnMissingDevice: func(ns, name, _ string, err error) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			r.without = append(r.without, ns+"/"+name+": "+err.Error())
 		},
 		Connected: func(is bool) { r.connected <- is },
-		Pause:     5 * time.Millisecond, Log: slog.New(slog.DiscardHandler),
+		Pause:     5 * time.Millisecond,
+		Log:       slog.New(slog.DiscardHandler),
 	}
 	for _, f := range edit {
 		f(&cfg)

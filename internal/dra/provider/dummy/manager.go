@@ -55,7 +55,11 @@ func New(conf Config) *Manager {
 		conf.Prepared = func() []string { return nil }
 	}
 	return &Manager{conf: conf, Loop: provider.New(conf.Spec, provider.Config{
-		Watch: conf.Kernel.Watch, Report: conf.Report, Interval: conf.Interval, Log: conf.Log, LogKey: "device",
+		Watch:    conf.Kernel.Watch,
+		Report:   conf.Report,
+		Interval: conf.Interval,
+		Log:      conf.Log,
+		LogKey:   "device",
 	})}
 }
 

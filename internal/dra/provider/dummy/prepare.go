@@ -92,8 +92,11 @@ func (s saved) hostState(d Device) kernel.LinkState {
 		return kernel.LinkState{Name: d.IfName, MAC: mac, MTU: cmp.Or(d.MTU, mtu)}
 	}
 	return kernel.LinkState{
-		Name: d.IfName, AltNames: []string{s.altName()}, MAC: s.MAC, MTU: mtu,
-		Flags: &kernel.LinkFlags{NoARP: true, NoMulticast: true}, // the dummy driver's defaults
+		Name:     d.IfName,
+		AltNames: []string{s.altName()},
+		MAC:      s.MAC,
+		MTU:      mtu,
+		Flags:    &kernel.LinkFlags{NoARP: true, NoMulticast: true}, // the dummy driver's defaults
 	}
 }
 

@@ -29,7 +29,9 @@ func TestRealLifecycle(t *testing.T) {
 	}
 	defer machine.Close()
 	m := New(Config{
-		Spec: v2alpha1.DummyConfig{Enabled: true, Count: 3}, Kernel: machine, Log: slog.New(slog.NewTextHandler(t.Output(), nil)),
+		Spec:   v2alpha1.DummyConfig{Enabled: true, Count: 3},
+		Kernel: machine,
+		Log:    slog.New(slog.NewTextHandler(t.Output(), nil)),
 	})
 	published := make(chan []device.Device, 10)
 	ctx, cancel := context.WithCancel(t.Context())

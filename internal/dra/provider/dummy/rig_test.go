@@ -207,7 +207,9 @@ type rig struct {
 func newRig(h *host, count int) *rig {
 	r := &rig{host: h, problems: map[string]string{}}
 	r.Manager = New(Config{
-		Spec: v2alpha1.DummyConfig{Enabled: true, Count: count}, Kernel: h, Log: slog.New(slog.DiscardHandler),
+		Spec:   v2alpha1.DummyConfig{Enabled: true, Count: count},
+		Kernel: h,
+		Log:    slog.New(slog.DiscardHandler),
 		Prepared: func() []string {
 			r.mu.Lock()
 			defer r.mu.Unlock()

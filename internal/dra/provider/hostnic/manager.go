@@ -59,7 +59,10 @@ var _ device.RDMAManager = (*Manager)(nil)
 // New returns a Manager that is disabled until Configure.
 func New(conf Config) *Manager {
 	return &Manager{conf: conf, Loop: provider.New(v2alpha1.HostNICConfig{}, provider.Config{
-		Watch: conf.Kernel.Watch, Report: conf.Report, Log: conf.Log, LogKey: "device",
+		Watch:  conf.Kernel.Watch,
+		Report: conf.Report,
+		Log:    conf.Log,
+		LogKey: "device",
 	})}
 }
 

@@ -62,7 +62,11 @@ var (
 // New returns a Manager that is disabled until Configure.
 func New(conf Config) *Manager {
 	return &Manager{kernel: conf.Kernel, Loop: provider.New(v2alpha1.RDMAConfig{}, provider.Config{
-		Watch: conf.Kernel.Watch, Report: conf.Report, Interval: scanInterval, Log: conf.Log, LogKey: "device",
+		Watch:    conf.Kernel.Watch,
+		Report:   conf.Report,
+		Interval: scanInterval,
+		Log:      conf.Log,
+		LogKey:   "device",
 	})}
 }
 
@@ -124,8 +128,15 @@ func onePerFunction(found []pci.RDMAInfo) (kept []pci.RDMAInfo) {
 
 func (m *Manager) describe(info pci.RDMAInfo) Device {
 	d := Device{
-		RDMAName: info.Name, Software: info.Software, LinkLayer: info.LinkLayer, IfName: info.Netdev, Addr: info.PCI,
-		Topology: device.Topology{NUMANode: -1}, portState: info.PortState, verbs: info.Verbs, cm: info.CM,
+		RDMAName:  info.Name,
+		Software:  info.Software,
+		LinkLayer: info.LinkLayer,
+		IfName:    info.Netdev,
+		Addr:      info.PCI,
+		Topology:  device.Topology{NUMANode: -1},
+		portState: info.PortState,
+		verbs:     info.Verbs,
+		cm:        info.CM,
 	}
 	if f, err := m.kernel.Function(info.PCI); err == nil {
 		pf, _ := m.kernel.Function(f.PF) // only a VF has one

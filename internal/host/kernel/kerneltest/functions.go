@@ -190,8 +190,15 @@ func (h *Host) setNumVFs(addr pci.Addr, n int) error {
 	for id := range n {
 		vf := VFAddr(addr, id)
 		f := &function{Function: pci.Function{
-			Addr: vf, Class: pf.Class, Vendor: pf.Vendor, Device: "0x10ca", Driver: pf.Driver + "vf", PF: addr, VFID: id,
-			NUMANode: pf.NUMANode, PCIeRoot: pf.PCIeRoot,
+			Addr:     vf,
+			Class:    pf.Class,
+			Vendor:   pf.Vendor,
+			Device:   "0x10ca",
+			Driver:   pf.Driver + "vf",
+			PF:       addr,
+			VFID:     id,
+			NUMANode: pf.NUMANode,
+			PCIeRoot: pf.PCIeRoot,
 		}, name: fmt.Sprintf("%sv%d", pf.name, id), mac: macOf(vf)}
 		if pf.IOMMUGroup != "" {
 			f.IOMMUGroup = fmt.Sprintf("%s%d", pf.IOMMUGroup, id)

@@ -73,8 +73,12 @@ const hostID = 4026531840
 // NewHost returns a machine with only the host namespace and lo.
 func NewHost() *Host {
 	m := &Host{
-		functions: map[pci.Addr]*function{}, namespaces: map[string]*namespace{}, lastID: hostID - 1,
-		watchers: map[*func()]bool{}, blocks: map[string]<-chan struct{}{}, counts: map[string]int{},
+		functions:  map[pci.Addr]*function{},
+		namespaces: map[string]*namespace{},
+		lastID:     hostID - 1,
+		watchers:   map[*func()]bool{},
+		blocks:     map[string]<-chan struct{}{},
+		counts:     map[string]int{},
 	}
 	m.AddNamespace("")
 	return m
@@ -84,8 +88,15 @@ func NewHost() *Host {
 func (h *Host) AddPF(addr pci.Addr, name string, totalVFs int) {
 	h.change(func() {
 		f := &function{Function: pci.Function{
-			Addr: addr, Class: 0x020000, Vendor: "0x8086", Device: "0x10c9", Driver: "igb", VFID: -1,
-			TotalVFs: totalVFs, NUMANode: -1, PCIeRoot: "pci" + string(addr[:5]) + "00",
+			Addr:     addr,
+			Class:    0x020000,
+			Vendor:   "0x8086",
+			Device:   "0x10c9",
+			Driver:   "igb",
+			VFID:     -1,
+			TotalVFs: totalVFs,
+			NUMANode: -1,
+			PCIeRoot: "pci" + string(addr[:5]) + "00",
 		}, name: name, mac: macOf(addr)}
 		h.functions[addr] = f
 		h.host().add(f.newLink(name)).Up = true

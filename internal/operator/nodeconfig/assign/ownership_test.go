@@ -20,7 +20,8 @@ func spec(pool string) v2alpha1.CiliumNetworkDriverNodeConfigSpec {
 
 func config(pool string, labels, annotations map[string]string) *v2alpha1.CiliumNetworkDriverNodeConfig {
 	return &v2alpha1.CiliumNetworkDriverNodeConfig{
-		ObjectMeta: metav1.ObjectMeta{Name: "n1", Labels: labels, Annotations: annotations}, Spec: spec(pool),
+		ObjectMeta: metav1.ObjectMeta{Name: "n1", Labels: labels, Annotations: annotations},
+		Spec:       spec(pool),
 	}
 }
 

@@ -76,8 +76,10 @@ type config struct {
 // New returns an empty table.
 func New() *Table {
 	return &Table{
-		nodes: map[string]*node{}, configs: map[string]*config{},
-		dirtyNodes: map[string]struct{}{}, dirtyConfigs: map[string]struct{}{},
+		nodes:        map[string]*node{},
+		configs:      map[string]*config{},
+		dirtyNodes:   map[string]struct{}{},
+		dirtyConfigs: map[string]struct{}{},
 	}
 }
 
