@@ -5,12 +5,11 @@ package deploy
 
 import (
 	"encoding/json"
-	"slices"
 	"strings"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/api/v2alpha1"
 )
@@ -47,38 +46,27 @@ func TestDriverCRDs(t *testing.T) {
 		{v2alpha1.ClusterConfigKind, v2alpha1.ClusterConfigResource, "ndcc", []string{"Nodes", "Conflicting", "Accepted", "Age"}},
 	} {
 		file := "crd-" + want.plural + ".yaml"
-		if slices.Contains(kustomized(t).Resources, file) {
-			t.Errorf("the kustomization lists %s", file)
-		}
+		assert.NotContains(t, kustomized(t).Resources, file)
 		docs := documents(t, file)
-		if len(docs) != 1 {
-			t.Fatalf("%s holds %d documents", file, len(docs))
-		}
+		require.Len(t, docs, 1, file)
 
 		text, err := json.Marshal(*strict[map[string]any](t, file, docs[0]))
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		var d crd
-		if err := json.Unmarshal(text, &d); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, json.Unmarshal(text, &d))
 
-		if d.Metadata.Name != want.plural+"."+v2alpha1.Group || d.Spec.Group != v2alpha1.Group || d.Spec.Scope != "Cluster" {
-			t.Errorf("%s defines %s of %s, %s", file, d.Metadata.Name, d.Spec.Group, d.Spec.Scope)
-		}
+		assert.Equal(t, want.plural+"."+v2alpha1.Group, d.Metadata.Name, file)
+		assert.Equal(t, v2alpha1.Group, d.Spec.Group, file)
+		assert.Equal(t, "Cluster", d.Spec.Scope, file)
 		names := d.Spec.Names
 		assert.Equal(t, want.kind, names.Kind, file)
 		assert.Equal(t, want.kind+"List", names.ListKind, file)
 		assert.Equal(t, want.plural, names.Plural, file)
 		assert.Equal(t, strings.ToLower(want.kind), names.Singular, file)
-		if !slices.Equal(names.ShortNames, []string{want.short}) || !slices.Equal(names.Categories, []string{"cilium"}) {
-			t.Errorf("%s: short names %q, categories %q", file, names.ShortNames, names.Categories)
-		}
+		assert.Equal(t, []string{want.short}, names.ShortNames, file)
+		assert.Equal(t, []string{"cilium"}, names.Categories, file)
 
-		if len(d.Spec.Versions) != 1 {
-			t.Fatalf("%s has %d versions", file, len(d.Spec.Versions))
-		}
+		require.Len(t, d.Spec.Versions, 1, file)
 		v := d.Spec.Versions[0]
 		_, status := v.Subresources["status"]
 		assert.Equal(t, v2alpha1.Version, v.Name, file)
@@ -90,13 +78,9 @@ func TestDriverCRDs(t *testing.T) {
 		for _, c := range v.AdditionalPrinterColumns {
 			columns = append(columns, c.Name)
 		}
-		if d := cmp.Diff(want.columns, columns); d != "" {
-			t.Errorf("%s: columns (-want +got):\n%s", file, d)
-		}
+		assert.Equal(t, want.columns, columns, file)
 		for _, word := range []string{"oldSelf", "x-kubernetes-preserve-unknown-fields"} {
-			if strings.Contains(string(text), word) {
-				t.Errorf("%s has %s: all fields must stay mutable, and unknown fields must be pruned", file, word)
-			}
+			assert.NotContains(t, string(text), word, "%s: all fields must stay mutable, and unknown fields must be pruned", file)
 		}
 	}
 }

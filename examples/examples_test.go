@@ -19,6 +19,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/cli/sandbox"
 	"github.com/weftnet/weft/internal/cni/selection"
@@ -278,9 +279,7 @@ func askedMACs(t *testing.T, dir string) map[string]bool {
 // checkStatus compares network-status with the kernel's interfaces, entry by entry.
 func checkStatus(t *testing.T, p sandbox.Pod) {
 	t.Helper()
-	if len(p.NetworkStatus) != len(p.Interfaces) {
-		t.Fatalf("pod %s: %d entries for %d interfaces", p.Name, len(p.NetworkStatus), len(p.Interfaces))
-	}
+	require.Len(t, p.NetworkStatus, len(p.Interfaces), p.Name)
 	for at, s := range p.NetworkStatus {
 		// The kernel lists interfaces in creation order, which is plan order.
 		i := p.Interfaces[at]
@@ -298,9 +297,9 @@ func checkStatus(t *testing.T, p sandbox.Pod) {
 		}
 		for _, g := range s.Gateway {
 			gateway, err := netip.ParseAddr(g)
-			if err != nil || !slices.ContainsFunc(i.Addresses, func(a netip.Prefix) bool { return a.Contains(gateway) }) {
-				t.Errorf("pod %s: the gateway %q is on no subnet of interface %+v", p.Name, g, i)
-			}
+			require.NoError(t, err, "pod %s", p.Name)
+			assert.True(t, slices.ContainsFunc(i.Addresses, func(a netip.Prefix) bool { return a.Contains(gateway) }),
+				"pod %s: the gateway %q is on no subnet of interface %+v", p.Name, g, i)
 		}
 	}
 }

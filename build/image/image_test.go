@@ -24,6 +24,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/build/image/oci"
 )
@@ -95,23 +96,17 @@ func unpack(t *testing.T, archive []byte, mode int64) map[string][]byte {
 		if errors.Is(err, io.EOF) {
 			return files
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 
 		name := filepath.Clean(h.Name)
-		if !dirs[filepath.Dir(name)] {
-			t.Errorf("%s comes before its directory, so only root can copy the archive with skopeo", name)
-		}
+		assert.True(t, dirs[filepath.Dir(name)], "%s comes before its directory, so only root can copy the archive with skopeo", name)
 		if h.Typeflag == tar.TypeDir {
 			dirs[name] = true
 			continue
 		}
 
 		b, err := io.ReadAll(r)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		assert.Zero(t, h.Uid, h.Name)
 		assert.Zero(t, h.Gid, h.Name)
 		assert.Empty(t, h.Uname, h.Name)
@@ -150,34 +145,23 @@ func TestReadBack(t *testing.T) {
 	files := unpack(t, pack(t, reference, first, second), 0o644)
 	for path, b := range files {
 		if name, ok := strings.CutPrefix(path, "blobs/sha256/"); ok {
-			if sum := sha256.Sum256(b); hex.EncodeToString(sum[:]) != name {
-				t.Errorf("%s has another digest", path)
-			}
+			sum := sha256.Sum256(b)
+			assert.Equal(t, name, hex.EncodeToString(sum[:]), path)
 		}
 	}
 
-	if v := decode[map[string]string](t, files, "oci-layout"); v["imageLayoutVersion"] != "1.0.0" {
-		t.Errorf("oci-layout: %v", v)
-	}
+	assert.Equal(t, "1.0.0", decode[map[string]string](t, files, "oci-layout")["imageLayoutVersion"])
 	index := decode[struct{ Manifests []oci.Descriptor }](t, files, "index.json")
-	if len(index.Manifests) != 1 {
-		t.Fatalf("index.json has %d manifests", len(index.Manifests))
-	}
+	require.Len(t, index.Manifests, 1)
 	head := index.Manifests[0]
 	want := map[string]string{oci.AnnotationName: reference, oci.AnnotationTag: "1"}
-	if d := cmp.Diff(want, head.Annotations); d != "" {
-		t.Errorf("annotations (-want +got):\n%s", d)
-	}
-	if d := cmp.Diff(&oci.Platform{Architecture: "amd64", OS: "linux"}, head.Platform); d != "" {
-		t.Errorf("platform (-want +got):\n%s", d)
-	}
+	assert.Equal(t, want, head.Annotations, "annotations")
+	assert.Equal(t, &oci.Platform{Architecture: "amd64", OS: "linux"}, head.Platform, "platform")
 	manifest := decode[struct {
 		Config oci.Descriptor
 		Layers []oci.Descriptor
 	}](t, files, blobOf(t, files, head))
-	if len(manifest.Layers) != 1 {
-		t.Fatalf("manifest has %d layers", len(manifest.Layers))
-	}
+	require.Len(t, manifest.Layers, 1)
 	layer := blobOf(t, files, manifest.Layers[0])
 	config := decode[struct {
 		Architecture, OS string
@@ -199,14 +183,10 @@ func TestReadBack(t *testing.T) {
 	}
 	docker := decode[[]dockerImage](t, files, "manifest.json")
 	wantDocker := []dockerImage{{Config: blobOf(t, files, manifest.Config), RepoTags: []string{reference}, Layers: []string{layer}}}
-	if diff := cmp.Diff(wantDocker, docker); diff != "" {
-		t.Errorf("manifest.json (-want +got):\n%s", diff)
-	}
+	assert.Equal(t, wantDocker, docker, "manifest.json")
 
 	root := unpack(t, files[layer], 0o755)
-	if d := cmp.Diff(map[string][]byte{"first": read(t, first), "second": read(t, second)}, root); d != "" {
-		t.Error("the layer's contents differ from the binaries")
-	}
+	assert.Equal(t, map[string][]byte{"first": read(t, first), "second": read(t, second)}, root, "the layer's contents differ from the binaries")
 }
 
 // The archive does not depend on the binaries' times, paths or modes.

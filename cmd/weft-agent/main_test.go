@@ -10,6 +10,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 )
 
 // TestRun checks the output and exit code of invocations that do not start the agent.
@@ -20,9 +23,7 @@ func TestRun(t *testing.T) {
 		good: "cni: {binDir: " + dir + ", confDir: " + dir + "}\nstateDir: " + dir + "/state\nsocketDir: " + dir + "/run\n",
 		bad:  "nodeName: n1\nx: 1\ncni: {binDir: bin}\n",
 	} {
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 	}
 	named := func() (string, error) { return " Host-1 \n", nil }
 
@@ -105,20 +106,19 @@ func TestRun(t *testing.T) {
 	} {
 		var stdout, stderr bytes.Buffer
 		h := host{hostname: c.hostname, stdout: &stdout, stderr: &stderr}
-		if code := h.run(t.Context(), c.args); code != c.code {
-			t.Errorf("%s: exit %d, want %d", name, code, c.code)
-		}
+		assert.Equal(t, c.code, h.run(t.Context(), c.args), name)
 		for _, out := range []struct{ got, want string }{{stdout.String(), c.stdout}, {stderr.String(), c.stderr}} {
 			part, some := strings.CutPrefix(out.want, "…")
-			if some && !strings.Contains(out.got, part) || !some && out.got != out.want {
-				t.Errorf("%s: output %q, want %q", name, out.got, out.want)
+			if some {
+				assert.Contains(t, out.got, part, name)
+			} else {
+				assert.Equal(t, out.want, out.got, name)
 			}
 		}
 	}
 
-	if _, err := os.Stat(filepath.Join(dir, "run")); err == nil {
-		t.Error("socketDir was created")
-	}
+	_, err := os.Stat(filepath.Join(dir, "run"))
+	assert.Error(t, err, "socketDir was created")
 }
 
 // Install and uninstall use the configured paths and are idempotent.

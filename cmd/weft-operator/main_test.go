@@ -10,15 +10,16 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 )
 
 // TestRun checks output and exit codes for invocations that exit before starting.
 func TestRun(t *testing.T) {
 	kubeconfig := filepath.Join(t.TempDir(), "kubeconfig")
 	text := "{apiVersion: v1, kind: Config, current-context: c, contexts: [{name: c, context: {cluster: c}}], clusters: [{name: c, cluster: {server: 'http://127.0.0.1:1'}}]}"
-	if err := os.WriteFile(kubeconfig, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(kubeconfig, []byte(text), 0o600))
 	for name, c := range map[string]struct {
 		args           []string
 		code           int
@@ -43,13 +44,13 @@ func TestRun(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var stdout, stderr bytes.Buffer
-			if code := (host{stdout: &stdout, stderr: &stderr}).run(t.Context(), c.args); code != c.code {
-				t.Errorf("exit code %d, want %d", code, c.code)
-			}
+			assert.Equal(t, c.code, (host{stdout: &stdout, stderr: &stderr}).run(t.Context(), c.args))
 			for what, pair := range map[string][2]string{"stdout": {stdout.String(), c.stdout}, "stderr": {stderr.String(), c.stderr}} {
 				part, in := strings.CutPrefix(pair[1], "…")
-				if !in && pair[0] != pair[1] || in && !strings.Contains(pair[0], part) {
-					t.Errorf("%s: %q, want %q", what, pair[0], pair[1])
+				if !in {
+					assert.Equal(t, pair[1], pair[0], what)
+				} else {
+					assert.Contains(t, pair[0], part, what)
 				}
 			}
 		})

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
@@ -26,9 +27,7 @@ func TestClaimedWithoutAgent(t *testing.T) {
 	kerneltest.PrivateRun(t)
 	dir := t.TempDir()
 	netns, log := filepath.Join(dir, "netns"), filepath.Join(dir, "calls.jsonl")
-	if err := os.WriteFile(netns, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(netns, nil, 0o600))
 
 	s := kubetest.New(t)
 	s.Apply(pod("web", "") + "---\n" + strings.Replace(pod("other", ""), "uid: u1", "uid: u2", 1))
@@ -37,9 +36,7 @@ func TestClaimedWithoutAgent(t *testing.T) {
 		"stateDir": filepath.Join(dir, "state"), "cniDir": filepath.Join(dir, "multus"), "kubeletDir": dir,
 		"delegates": []any{map[string]any{"cniVersion": "1.0.0", "name": "defnet", "type": "pa", "log": log}},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	prepared(t, filepath.Join(dir, "state", "devices"), "u1")
 
 	for name, refused := range map[string]bool{"web": true, "other": false} {
@@ -50,8 +47,8 @@ func TestClaimedWithoutAgent(t *testing.T) {
 		}
 		cmd.Stdin = bytes.NewReader(conf)
 		out, err := cmd.Output()
-		if _, ok := errors.AsType[*exec.ExitError](err); err != nil && !ok {
-			t.Fatal(err)
+		if err != nil {
+			require.ErrorAs(t, err, new(*exec.ExitError))
 		}
 		text := strings.ReplaceAll(string(out), " ", "")
 		failed := cmd.ProcessState.ExitCode() != 0

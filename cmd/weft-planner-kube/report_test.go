@@ -185,9 +185,8 @@ func TestAnnotationEvents(t *testing.T) {
 	wantError(t, err, cnierr.Config, "annotation k8s.v1.cni.cncf.io/networks")
 	eventually.True(t, "the first event", func() bool { return len(s.Events("default")) > 0 })
 	run = start(t, s, s.Kubeconfig(nil), nil)
-	if _, err := run.plan("odd", long); err != nil {
-		t.Error(err)
-	}
+	_, oddErr := run.plan("odd", long)
+	assert.NoError(t, oddErr)
 	eventually.True(t, "the second event", func() bool { return len(s.Events("default")) > 1 })
 	got := s.Events("default")
 	require.Len(t, got, 2)

@@ -15,6 +15,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner/stdio"
@@ -190,9 +193,10 @@ func TestRefusals(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p, err := ask(t, c.req, noFile(t))
 			f, ok := errors.AsType[*cnierr.Error](err)
-			if !ok || p != nil || f.Code != c.code || !strings.Contains(f.Error(), c.text) {
-				t.Errorf("plan %v, error %v; want code %d, %s", p, err, c.code, c.text)
-			}
+			require.True(t, ok, "want a CNI error, got %v", err)
+			assert.Nil(t, p)
+			assert.Equal(t, c.code, f.Code)
+			assert.ErrorContains(t, f, c.text)
 		})
 	}
 }

@@ -185,12 +185,13 @@ func TestDebugSocketShowsUnusableNetwork(t *testing.T) {
 	r.server.Apply(r.nad("bad", json.RawMessage(`{"cniVersion":"1.0.0","type":"pb","ipam":{"type":"weft-ipam","range":"10.3.0.0/33"}}`)))
 	r.startReady()
 	all, err := r.debug().Networks(t.Context(), "")
-	if err != nil || len(all.Networks) < 2 {
-		t.Fatalf("%v, networks %+v", err, all)
-	}
+	require.NoError(t, err)
+	require.GreaterOrEqual(t, len(all.Networks), 2)
 	for _, n := range all.Networks {
-		if n.Name == "bad" && !strings.Contains(n.Problem, "ipam.range") || n.Name != "bad" && n.Problem != "" {
-			t.Errorf("%s has the problem %q, want one in the range of the network bad only", n.Name, n.Problem)
+		if n.Name == "bad" {
+			assert.Contains(t, n.Problem, "ipam.range", n.Name)
+		} else {
+			assert.Empty(t, n.Problem, n.Name)
 		}
 	}
 }
@@ -200,9 +201,7 @@ func (r *rig) checkDebugSocket() []string {
 	t := r.t
 	c := r.debug()
 	node, err := c.Node(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	n := node.State
 	assert.Equal(t, "n1", n.Name)
 	assert.True(t, n.Ready, "n.Ready")
@@ -215,9 +214,8 @@ func (r *rig) checkDebugSocket() []string {
 	assert.NotEmpty(t, n.Conditions)
 
 	pods, err := c.Pods(t.Context(), "", "")
-	if err != nil || len(pods.Pods) != 2 {
-		t.Fatalf("%v, pods %+v", err, pods)
-	}
+	require.NoError(t, err)
+	require.Len(t, pods.Pods, 2)
 	waits, web := pods.Pods[0], pods.Pods[1]
 	assert.Equal(t, "waits", waits.Name)
 	assert.Empty(t, waits.Sandboxes)
@@ -241,12 +239,12 @@ func (r *rig) checkDebugSocket() []string {
 	assert.Equal(t, "pb", networks.Networks[0].Types[0])
 
 	good, err := c.Explain(t.Context(), "default", "web")
-	if err != nil || len(good.Plan.Attachments) != 2 || len(good.Plan.Faults) != 0 {
-		t.Errorf("%v, plan %+v", err, good)
-	}
+	require.NoError(t, err)
+	assert.Len(t, good.Plan.Attachments, 2)
+	assert.Empty(t, good.Plan.Faults)
 	bad, err := c.Explain(t.Context(), "default", "waits")
-	if err != nil || len(bad.Plan.Faults) != 1 || !strings.Contains(bad.Plan.Faults[0].Text+bad.Plan.Faults[0].Object, "netz") {
-		t.Errorf("%v, plan %+v", err, bad)
-	}
+	require.NoError(t, err)
+	require.Len(t, bad.Plan.Faults, 1)
+	assert.Contains(t, bad.Plan.Faults[0].Text+bad.Plan.Faults[0].Object, "netz")
 	return []string{r.json(node), r.json(pods), r.json(networks), r.json(good), r.json(bad)}
 }

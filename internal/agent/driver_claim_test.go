@@ -156,16 +156,13 @@ func handOver(t *testing.T, a *Agent, machine *kerneltest.Host, server *kubetest
 	t.Helper()
 	<-a.cluster.Synced()
 	src, err := a.plannerSource(t.Context(), protocol.Request{Verb: protocol.VerbPlan})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	s := src.(netdriver.Source)
-	if names, err := s.Prepared("u1"); err != nil || !cmp.Equal(names, []string{"net9"}) {
-		t.Errorf("prepared: %q %v", names, err)
-	}
-	if _, err := s.Prepared("u2"); err == nil || !strings.Contains(err.Error(), "claim default/net is in use by the pod with UID u1") {
-		t.Errorf("the second pod: %v", err)
-	}
+	names, err := s.Prepared("u1")
+	require.NoError(t, err)
+	assert.Equal(t, []string{"net9"}, names)
+	_, err = s.Prepared("u2")
+	assert.ErrorContains(t, err, "claim default/net is in use by the pod with UID u1", "the second pod")
 
 	// A pod that has not reached the cache is waited for. TestRetryUntilCached covers the timing.
 	server.Apply(`{"kind":"Pod","metadata":{"name":"third","uid":"u3"},"spec":{"nodeName":"n1"}}`)
@@ -176,26 +173,23 @@ func handOver(t *testing.T, a *Agent, machine *kerneltest.Host, server *kubetest
 
 	drawn, name := a.claimedDevices("u1")
 	want := map[string][]string{driverName + "/fast": {string(kerneltest.VFAddr(pf, 0))}}
-	if d := cmp.Diff(want, drawn); d != "" || name != driverName {
-		t.Errorf("devices of %s for networks (-want +got):\n%s", name, d)
-	}
+	assert.Empty(t, cmp.Diff(want, drawn), "devices for networks")
+	assert.Equal(t, driverName, name)
 
 	req := protocol.HandoverRequest{Sandbox: plan.Sandbox{ContainerID: "cid", Netns: podNetns}, PodNamespace: "default", PodName: "web", PodUID: "u1", IfNames: []string{"eth0"}}
-	if err := s.Handover(t.Context(), req); err != nil {
-		t.Fatal(err)
-	}
-	if link, err := machine.Link(kernel.Namespace{Path: podNetns}, "net9"); err != nil || !link.Up {
-		t.Errorf("in the pod: %+v %v", link, err)
-	}
+	require.NoError(t, s.Handover(t.Context(), req))
+	link, err := machine.Link(kernel.Namespace{Path: podNetns}, "net9")
+	require.NoError(t, err, "in the pod")
+	assert.True(t, link.Up, "in the pod")
 
 	claims := a.driver.Claims()
 	require.Len(t, claims, 1)
 	assert.Equal(t, "web", claims[0].Pod)
 	require.Len(t, claims[0].Devices, 1)
 	assert.EqualValues(t, 7, claims[0].Devices[0].VLAN)
-	if used, what := a.driver.InUse(kerneltest.VFAddr(pf, 0)); !used || what != "claim default/net" {
-		t.Errorf("in use: %t %q", used, what)
-	}
+	used, what := a.driver.InUse(kerneltest.VFAddr(pf, 0))
+	require.True(t, used)
+	assert.Equal(t, "claim default/net", what)
 }
 
 // drawAsExtendedResource makes the claim the scheduler's own. Networks then find its VF by that resource's name.

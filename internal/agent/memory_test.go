@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/protocol"
@@ -190,9 +191,8 @@ func (r *rig) startWithLargeNADs() *process {
 func (r *rig) showsTypes(networks int) {
 	r.t.Helper()
 	all, err := r.debug().Networks(r.t.Context(), "")
-	if err != nil || len(all.Networks) <= networks {
-		r.t.Fatalf("%v, %d networks", err, len(all.Networks))
-	}
+	require.NoError(r.t, err)
+	require.Greater(r.t, len(all.Networks), networks)
 	for _, n := range all.Networks {
 		if strings.HasPrefix(n.Name, "big") {
 			assert.Empty(r.t, n.Problem)

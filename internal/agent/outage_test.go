@@ -15,6 +15,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/protocol"
@@ -208,12 +210,12 @@ func (r *rig) wantRolledBack(pod, cause string) {
 	r.t.Helper()
 	_, out := r.cni("ADD", pod, podAnnotations("neta"))
 	var e protocol.Error
-	if err := json.Unmarshal([]byte(out), &e); err != nil || e.Code != uint(cnierr.TryLater) || !strings.Contains(out, "network-status") || !strings.Contains(out, cause) {
-		r.t.Errorf("ADD returned %s, want code 11 and %q", out, cause)
-	}
-	if d := cmp.Diff([]string{"pa ADD eth0", "pb ADD net1", "pb DEL net1", "pa DEL eth0"}, r.calls()); d != "" {
-		r.t.Error(d)
-	}
+	err := json.Unmarshal([]byte(out), &e)
+	require.NoError(r.t, err)
+	assert.Equal(r.t, uint(cnierr.TryLater), e.Code)
+	assert.Contains(r.t, out, "network-status")
+	assert.Contains(r.t, out, cause)
+	assert.Equal(r.t, []string{"pa ADD eth0", "pb ADD net1", "pb DEL net1", "pa DEL eth0"}, r.calls())
 }
 
 func TestStatusForbidden(t *testing.T) {

@@ -303,7 +303,7 @@ func TestDisabledPolicyCostsNothing(t *testing.T) {
 			assert.Empty(t, q.Namespace)
 		}
 	}
-	if _, metrics := r.get("/metrics"); strings.Contains(metrics, `verb="policy"`) || strings.Contains(metrics, "weft_policy") {
-		t.Error("weft-cni sent a policy request, or the agent reads counters")
-	}
+	_, metrics := r.get("/metrics")
+	assert.NotContains(t, metrics, `verb="policy"`, "weft-cni sent a policy request")
+	assert.NotContains(t, metrics, "weft_policy", "the agent reads counters")
 }

@@ -161,13 +161,9 @@ func TestErrorsNameTheField(t *testing.T) {
 func TestFlatFileFillsEmptyKeys(t *testing.T) {
 	flat, err := TrimFlatFile([]byte(`{"range":"10.9.0.0/24","exclude":["10.0.0.0/25"],"network_name":"n","sticky":true,
 		"routes":[{"dst":"::/0","mtu":1300}],"dns":{"domain":"flat","search":["s"]},"enable_overlapping_ranges":false}`))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	c, err := parseMembers(lan+`,"type":"whereabouts","exclude":[],"dns":{"domain":"own"}`, string(flat))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	r, err := c.Request(nil, nil)
 	got := fmt.Sprintf("%s %s %s %s %s", showRanges(r.Ranges, nil), r.Space, r.Order, r.Routes, r.DNS)
 	const want = `10.0.0.128-10.0.0.254/24 n lowest [{"dst":"::/0","mtu":1300}] {"domain":"own","search":["s"]}`
@@ -242,9 +238,7 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, members string) {
 		c, err := parseMembers(members, "")
 		if err != nil {
-			if len(Problems(err)) == 0 {
-				t.Errorf("error without a problem: %v", err)
-			}
+			assert.NotEmpty(t, Problems(err), "error without a problem: %v", err)
 			return
 		}
 		for _, r := range c.Ranges {

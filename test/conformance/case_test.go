@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/host/kernel"
@@ -235,35 +236,31 @@ func (s step) check(t *testing.T, r *Rig, c testCase, o Outcome) {
 func (s step) checkAPI(t *testing.T, r *Rig, c testCase, o Outcome) {
 	t.Helper()
 	if s.status != "" {
-		if diff := cmp.Diff(compact(s.status), c.networkStatus(r)); diff != "" {
-			t.Errorf("network-status (-want +got):\n%s", diff)
-		}
+		assert.Equal(t, compact(s.status), c.networkStatus(r), "network-status")
 	}
-	if s.event != "" && (len(o.Events) != 1 || !strings.HasPrefix(o.Events[0], s.event+": ")) {
-		t.Errorf("events %q, want one of %s", o.Events, s.event)
+	if s.event != "" {
+		require.Len(t, o.Events, 1)
+		assert.True(t, strings.HasPrefix(o.Events[0], s.event+": "), "events %q, want one of %s", o.Events, s.event)
 	}
-	if s.event == "" && len(o.Events) > 0 {
-		t.Errorf("unexpected events %q", o.Events)
+	if s.event == "" {
+		assert.Empty(t, o.Events)
 	}
 	if s.timesOut {
 		return
 	}
 
 	if s.requests != nil {
-		if diff := cmp.Diff(*s.requests, o.Requests); diff != "" {
-			t.Errorf("%s: requests (-want +got):\n%s", s.verb, diff)
-		}
+		assert.Equal(t, *s.requests, o.Requests, s.verb)
 		return
 	}
-	if s.verb != "ADD" && s.verb != "STATUS" && len(o.Requests) > 0 {
-		t.Errorf("%s asked the API server: %q", s.verb, o.Requests)
+	if s.verb != "ADD" && s.verb != "STATUS" {
+		assert.Empty(t, o.Requests, "%s asked the API server", s.verb)
 	}
 	if s.again {
 		return
 	}
-	if sorted := slices.Sorted(slices.Values(o.Requests)); len(slices.Compact(sorted)) != len(o.Requests) {
-		t.Errorf("%s asked twice: %q", s.verb, o.Requests)
-	}
+	sorted := slices.Sorted(slices.Values(o.Requests))
+	assert.Len(t, slices.Compact(sorted), len(o.Requests), "%s asked twice: %q", s.verb, o.Requests)
 
 	patched := slices.Contains(o.Requests, "patch pods/status "+c.podNamespace()+"/"+c.podName())
 	if addsToPod := s.verb == "ADD" && !c.noPod && len(o.Calls) > 0; addsToPod {

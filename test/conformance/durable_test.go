@@ -31,9 +31,8 @@ func TestIntentBeforeConfiguration(t *testing.T) {
 			order = append(order, "plugin")
 		}
 	}
-	if o := d.trace(t, "ADD", func(c ptrace.Call) syscall.Errno { see(c); return 0 }); o.Status != 0 {
-		t.Fatal(o.Stdout)
-	}
+	o := d.trace(t, "ADD", func(c ptrace.Call) syscall.Errno { see(c); return 0 })
+	require.Zero(t, o.Status, o.Stdout)
 	require.Len(t, order, 5)
 	assert.NotEqual(t, "plugin", order[0])
 	assert.Equal(t, []string{"", "plugin", "plugin", "plugin"}, order[1:])
@@ -49,16 +48,11 @@ func TestIntentBeforeConfiguration(t *testing.T) {
 			}
 			return 0
 		})
-		if o.Status == 0 || o.Error.Code != cnierr.State {
-			t.Errorf("sync %d fails: %s", n, o.Stdout)
-		}
+		assert.NotZero(t, o.Status, "sync %d fails: %s", n, o.Stdout)
+		assert.Equal(t, cnierr.State, o.Error.Code, "sync %d fails: %s", n, o.Stdout)
 		for _, e := range d.Events() {
-			if e.Command == "ADD" {
-				t.Errorf("sync %d failed, but %s received an ADD", n, e.Type)
-			}
+			assert.NotEqual(t, "ADD", e.Command, "sync %d failed, but %s received an ADD", n, e.Type)
 		}
-		if left := d.Left(); len(left) > 0 {
-			t.Errorf("sync %d fails: left %q", n, left)
-		}
+		assert.Empty(t, d.Left(), "sync %d fails", n)
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/cni/netstatus"
 	"github.com/weftnet/weft/internal/cni/record"
@@ -245,27 +246,20 @@ func (n *node) status(p pod) []netstatus.Entry {
 func (n *node) wantStatus(p pod, ifName, network string) kernel.Link {
 	n.t.Helper()
 	l, found := p.links(n.t)[ifName]
-	if !found {
-		n.t.Fatalf("pod %s has no %s, but %v", p.name, ifName, slices.Sorted(maps.Keys(p.links(n.t))))
-	}
+	require.True(n.t, found, "pod %s has no %s, but %v", p.name, ifName, slices.Sorted(maps.Keys(p.links(n.t))))
 	all := n.status(p)
 	i := slices.IndexFunc(all, func(e netstatus.Entry) bool { return e.Interface == ifName })
-	if i < 0 {
-		n.t.Fatalf("network-status of %s has no %s: %+v", p.name, ifName, all)
-	}
+	require.GreaterOrEqual(n.t, i, 0, "network-status of %s has no %s: %+v", p.name, ifName, all)
 	e := all[i]
 	assert.Equal(n.t, network, e.Name)
 	if e.MAC != "" {
 		assert.Equal(n.t, l.MAC.String(), e.MAC)
 	}
 	assert.False(n.t, e.Default, "e.Default")
-	if len(e.IPs) == 0 || !l.Up {
-		n.t.Errorf("network-status is %+v for %+v: no address, or not up", e, l)
-	}
+	assert.NotEmpty(n.t, e.IPs, "network-status %+v for %+v", e, l)
+	assert.True(n.t, l.Up, "network-status %+v for %+v", e, l)
 	for _, ip := range e.IPs {
-		if !slices.ContainsFunc(l.Addrs, func(a netip.Prefix) bool { return a.Addr().String() == ip }) {
-			n.t.Errorf("network-status has address %s, the interface %v", ip, l.Addrs)
-		}
+		assert.True(n.t, slices.ContainsFunc(l.Addrs, func(a netip.Prefix) bool { return a.Addr().String() == ip }), "network-status has address %s, the interface %v", ip, l.Addrs)
 	}
 	return l
 }

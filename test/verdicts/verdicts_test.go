@@ -15,6 +15,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	admissionv1 "k8s.io/api/admission/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -112,12 +113,12 @@ func TestEveryCheckerGivesTheSameVerdict(t *testing.T) {
 			for checker, got := range map[string][]string{
 				"lint": verdicts(found), "explain -f": explainFiles(t, text), "explain pod": explainPod(t, server), "doctor": runDoctor(t, server),
 			} {
-				if !slices.Equal(got, want) {
-					t.Errorf("%s says %q, want %q", checker, got, want)
-				}
+				assert.Equal(t, want, got, checker)
 			}
-			if got := admit(t, documents); !test.joint && !slices.Equal(got, want) || test.joint && len(got) > 0 {
-				t.Errorf("the webhook says %q, want %q for a mistake in one object", got, want)
+			if got := admit(t, documents); test.joint {
+				assert.Empty(t, got, "the webhook sees one object at a time")
+			} else {
+				assert.Equal(t, want, got, "the webhook")
 			}
 			// A claim's event comes from Prepare, which package claim compares with the validator.
 			// A warning about a NAD causes no event.

@@ -26,6 +26,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
@@ -240,19 +241,18 @@ func TestHugeLists(t *testing.T) {
 	}
 	client, path, _ := serve(t, v, func(s *Server) { s.limit = 64 << 10 })
 	pods, err := client.Pods(t.Context(), "", "")
-	if err != nil || len(pods.Pods) == 0 || pods.LeftOut == 0 || len(pods.Pods)+pods.LeftOut != all {
-		t.Errorf("pods: %d shown, %d left out, %v; want some of each of %d", len(pods.Pods), pods.LeftOut, err, all)
-	}
+	require.NoError(t, err)
+	assert.NotEmpty(t, pods.Pods)
+	assert.NotZero(t, pods.LeftOut)
+	assert.Equal(t, all, len(pods.Pods)+pods.LeftOut)
 	networks, err := client.Networks(t.Context(), "")
-	if err != nil || len(networks.Networks) == 0 || networks.LeftOut == 0 || len(networks.Networks)+networks.LeftOut != all {
-		t.Errorf("networks: %d shown, %d left out, %v; want some of each of %d", len(networks.Networks), networks.LeftOut, err, all)
-	}
-	if n := len(raw(t, path, "GET /v1/pods HTTP/1.0\r\n\r\n")); n > 64<<10 {
-		t.Errorf("the answer has %d bytes, the limit is %d", n, 64<<10)
-	}
-	if _, err := client.Explain(t.Context(), "a", "b"); err == nil || !strings.Contains(err.Error(), "the limit is 65536") {
-		t.Errorf("a plan beyond the limit: %v", err)
-	}
+	require.NoError(t, err)
+	assert.NotEmpty(t, networks.Networks)
+	assert.NotZero(t, networks.LeftOut)
+	assert.Equal(t, all, len(networks.Networks)+networks.LeftOut)
+	assert.LessOrEqual(t, len(raw(t, path, "GET /v1/pods HTTP/1.0\r\n\r\n")), 64<<10)
+	_, err = client.Explain(t.Context(), "a", "b")
+	assert.ErrorContains(t, err, "the limit is 65536", "a plan beyond the limit")
 }
 
 // raw sends text and returns the whole response.

@@ -4,12 +4,11 @@
 package debug
 
 import (
-	"bytes"
 	"encoding/json"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 )
 
 // fixedTop is a TopView with a fixed result.
@@ -22,22 +21,18 @@ func TestTop(t *testing.T) {
 		s.Top = fixedTop{Progress: make([]Progress, MaxProgress+7), Slots: Slots{Limit: 4}}.Top
 	})
 	a, err := client.Top(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	assert.Equal(t, "n1", a.Node)
 	assert.Equal(t, "n1", a.State.Name)
 	assert.NotZero(t, a.Now)
 	assert.Equal(t, 4, a.Top.Slots.Limit)
-	if len(a.Top.Progress) != MaxProgress || a.Top.LeftOut != 7 {
-		t.Errorf("%d attachments, %d left out", len(a.Top.Progress), a.Top.LeftOut)
-	}
-	if raw, err := json.Marshal(a); err != nil || bytes.Contains(raw, []byte("null")) {
-		t.Errorf("a list is null: %s %v", raw, err)
-	}
+	assert.Len(t, a.Top.Progress, MaxProgress)
+	assert.Equal(t, 7, a.Top.LeftOut)
+	raw, err := json.Marshal(a)
+	require.NoError(t, err)
+	assert.NotContains(t, string(raw), "null")
 
 	client, _, _ = serve(t, &view{}, nil)
-	if _, err := client.Top(t.Context()); err == nil || !strings.Contains(err.Error(), "does not record recent activity") {
-		t.Errorf("of an agent that keeps nothing: %v", err)
-	}
+	_, err = client.Top(t.Context())
+	assert.ErrorContains(t, err, "does not record recent activity", "of an agent that keeps nothing")
 }

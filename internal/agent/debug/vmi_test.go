@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/vm/snapshot"
 	"github.com/weftnet/weft/vmistatus"
@@ -96,9 +97,7 @@ func TestManyVMIs(t *testing.T) {
 		s.limit = margin + 10*size(all[10])
 	})
 	got, err := client.VMIs(t.Context(), "", "")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	n := len(got.VMIs)
 	assert.GreaterOrEqual(t, n, 9)
 	assert.LessOrEqual(t, n, 10)

@@ -30,9 +30,7 @@ func (c *clock) forward(d time.Duration) { c.at = c.at.Add(d) }
 func TestCalls(t *testing.T) {
 	c := &clock{start}
 	r := NewRecent(c.now)
-	if got := r.Calls(); len(got) != 0 {
-		t.Errorf("before any call: %v", got)
-	}
+	assert.Empty(t, r.Calls(), "before any call")
 	r.Call("DEL", time.Hour, true)
 	c.forward(30 * time.Second)
 	for i := range 100 {
@@ -43,9 +41,7 @@ func TestCalls(t *testing.T) {
 		{Name: "ADD", Total: 100, TotalFailed: 10, Seconds: 60, Count: 100, Failed: 10, P50: 0.05, P99: 0.099, Max: 0.1},
 		{Name: "DEL", Total: 1, TotalFailed: 1, Seconds: 60},
 	}
-	if diff := cmp.Diff(want, r.Calls()); diff != "" {
-		t.Error(diff)
-	}
+	assert.Equal(t, want, r.Calls())
 	r.Call("DEL", time.Second, false)
 	got := r.Calls()[1]
 	assert.Equal(t, 1, got.Count)
@@ -69,9 +65,7 @@ func TestCallsWithoutEnd(t *testing.T) {
 	for i := range 2 * maxNames {
 		r.Call(fmt.Sprint(i), 0, false)
 	}
-	if all := r.Calls(); len(all) != maxNames+1 {
-		t.Errorf("%d names are kept", len(all))
-	}
+	assert.Len(t, r.Calls(), maxNames+1)
 }
 
 func TestFailures(t *testing.T) {

@@ -111,25 +111,21 @@ func TestDescribeNICErrors(t *testing.T) {
 	c := newFakeNIC(t)
 	c.AddLink(kernel.Namespace{}, kernel.Link{Name: "br0", Kind: "bridge"})
 	for name, want := range map[string]string{"none": "interface none", "br0": "not a PCI device"} {
-		if _, err := doctor.DescribeNIC(c, t.TempDir(), name); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("DescribeNIC(%s): got the error %v, want %q", name, err, want)
-		}
+		_, err := doctor.DescribeNIC(c, t.TempDir(), name)
+		assert.ErrorContains(t, err, want, "DescribeNIC(%s)", name)
 	}
 	c.Fail("VF", errors.New("the NIC does not answer"))
 	c.mode = "switchdev"
 	c.err = nil
 	n, err := doctor.DescribeNIC(c, t.TempDir(), "ens1f0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	require.Len(t, n.Problems, 2)
 	assert.Contains(t, n.Problems[0], "does not answer")
 	assert.Len(t, n.VFs, 2)
 	assert.Equal(t, "switchdev", n.SwitchMode)
 	vf, err := doctor.DescribeNIC(c, t.TempDir(), "ens1f0v1")
-	if err != nil || vf.PF != "0000:03:00.0" {
-		t.Errorf("a virtual function: %+v, %v", vf, err)
-	}
+	require.NoError(t, err, "a virtual function")
+	assert.Equal(t, "0000:03:00.0", vf.PF, "a virtual function")
 }
 
 func TestNICShowsWhyItsLinkDoesNotWork(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/cause"
@@ -121,26 +122,24 @@ func TestRewordingDoesNotChangeTheDiagnosis(t *testing.T) {
 				server := kubetest.New(t)
 				server.Apply(rewordingObjects)
 				api, err := cluster.Config{Path: server.Kubeconfig(nil)}.Client()
-				if err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, err)
 
 				if c.want == cause.AgentDown {
 					text += cause.AgentDown.Tag()
 				}
 				e := rest.Event{About: rest.PodReference("default", c.pod, c.pod), Reason: c.reason, Message: text + "; " + c.detail.Remedy, Detail: c.detail, Time: time.Now()}
 				kubelets := rest.Event{About: e.About, Reason: "FailedCreatePodSandBox", Message: "weft-cni failed (add): " + e.Message, Time: e.Time.Add(time.Second)}
-				if err := errors.Join(api.CreateEvent(t.Context(), &e), api.CreateEvent(t.Context(), &kubelets)); err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, errors.Join(api.CreateEvent(t.Context(), &e), api.CreateEvent(t.Context(), &kubelets)))
 
 				got, err := FromCluster(t.Context(), api, "default", c.pod, "", "")
-				if err != nil || got.Diagnosis.Failure == nil {
-					t.Fatalf("%q: got %+v (%v), want a failure", text, got, err)
+				require.NoError(t, err, "%q", text)
+				require.NotNil(t, got.Diagnosis.Failure, "%q", text)
+				f := got.Diagnosis.Failure
+				assert.Equal(t, c.want, f.Cause, "%q", text)
+				if c.remedy != "" {
+					assert.Equal(t, c.remedy, f.Remedy, "%q", text)
 				}
-				if f := got.Diagnosis.Failure; f.Cause != c.want || c.remedy != "" && f.Remedy != c.remedy || len(got.Diagnosis.Leases) != c.leases {
-					t.Errorf("%q: got %+v and the leases %q, want %s, %q and %d leases", text, f, got.Diagnosis.Leases, c.want, c.remedy, c.leases)
-				}
+				assert.Len(t, got.Diagnosis.Leases, c.leases, "%q", text)
 				api.Close()
 			}
 		})

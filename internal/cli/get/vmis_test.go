@@ -17,6 +17,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
 	"github.com/weftnet/weft/internal/vm/libvirttest"
@@ -129,22 +130,14 @@ func TestVMIsOfLibvirt(t *testing.T) {
 
 		const limit = 300 * time.Millisecond // all others answer at once
 		list, err := LibvirtVMIs(t.Context(), dial, "qemu:///system", limit)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 
-		if d := cmp.Diff(`NAMESPACE NAME STATE AGENT INTERFACE MAC ADDRESSES IN THE GUEST SOURCES
+		assert.Equal(t, `NAMESPACE NAME STATE AGENT INTERFACE MAC ADDRESSES IN THE GUEST SOURCES
 - one running connected default 02:00:00:00:00:01 10.0.0.5 eth0 domain,guest-agent
 - stuck unknown unknown - - - - -
-- two running connected default 02:00:00:00:00:01 10.0.0.5 eth0 domain,guest-agent`, table(t, tableOf(list.Table(false)))); d != "" {
-			t.Error("table (-want +got):\n", d)
-		}
-		if errText := list.VMIs[1].Fault; !strings.Contains(errText, errLibvirtTimeout.Error()) {
-			t.Errorf("error is %q", errText)
-		}
-		if dialled != 2 {
-			t.Errorf("%d connections, want another after the one that was stuck", dialled)
-		}
+- two running connected default 02:00:00:00:00:01 10.0.0.5 eth0 domain,guest-agent`, table(t, tableOf(list.Table(false))), "table")
+		assert.Contains(t, list.VMIs[1].Fault, errLibvirtTimeout.Error())
+		assert.Equal(t, 2, dialled, "want another connection after the one that was stuck")
 		assert.Equal(t, "00000000-0000-0000-0000-000000000000", list.VMIs[0].UID)
 		assert.Empty(t, list.Unseen)
 		assert.Empty(t, list.VMIs[0].Differs)
@@ -183,9 +176,7 @@ func TestVMIReportMayBeStale(t *testing.T) {
 			"VMINetworkReport": {`{"metadata":{"name":"a","ownerReferences":[{"uid":"u","controller":true}]},
 				"status":{"differences":[` + c.differences + `],"interfaces":[{"name":"lan","ipAddresses":["` + c.ip + `"]}]}}`},
 		}, "", "")
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		got := strings.Join(list.Unseen, "\n")
 		assert.Equal(t, c.warns, got != "", c)
 		if c.warns {

@@ -7,6 +7,9 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 )
 
 // examples joins files of the directory examples.
@@ -48,16 +51,14 @@ func TestExplainShowsClaims(t *testing.T) {
 		},
 	} {
 		e, err := loadText(t, c.text).Explain(t.Context(), c.pod, "")
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		var out strings.Builder
-		if err := e.WriteTable(&out); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, e.WriteTable(&out))
 		got := strings.Join(strings.Fields(out.String()), " ")
-		if !strings.Contains(got, c.want) || c.absent != "" && strings.Contains(got, c.absent) || e.Faulty() != c.faulty {
-			t.Errorf("%s: want %q, not %q, and faulty %t; got faulty %t and\n%s", name, c.want, c.absent, c.faulty, e.Faulty(), &out)
+		assert.Contains(t, got, c.want, name)
+		if c.absent != "" {
+			assert.NotContains(t, got, c.absent, name)
 		}
+		assert.Equal(t, c.faulty, e.Faulty(), name)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/cli/input"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
@@ -107,9 +108,7 @@ func FuzzFiles(f *testing.F) {
 
 		r := w.Lint(t.Context())
 		e, err := w.Explain(t.Context(), "", "")
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		lines := map[string]int{"m.yaml": len(regexp.MustCompile("[\r\n\u0085\u2028\u2029]").Split(string(manifest), -1)), "w.conf": 1 + strings.Count(string(conf), "\n")}
 		for _, finding := range append(r.Faults, r.Warnings...) {
 			s := finding.Source
@@ -119,8 +118,8 @@ func FuzzFiles(f *testing.F) {
 				assert.LessOrEqual(t, s.Line, lines[s.File])
 			}
 		}
-		if e.Faulty() != (len(r.Faults) > 0) && e.Faulty() {
-			t.Errorf("explain reports a problem that lint misses: %+v", e)
+		if e.Faulty() {
+			assert.NotEmpty(t, r.Faults, "explain reports a problem that lint misses: %+v", e)
 		}
 	})
 }

@@ -11,6 +11,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
 	"github.com/weftnet/weft/internal/cli/input"
 	"github.com/weftnet/weft/internal/cli/lint"
 	"github.com/weftnet/weft/internal/rule"
@@ -179,23 +182,20 @@ func TestEveryRuleIsReportedUnderItsID(t *testing.T) {
 		"copied-network-status":      nil, // see TestNetworkStatusInTemplate
 	}
 	for _, r := range rule.All() {
-		if _, listed := tests[r.ID]; !listed {
-			t.Errorf("the rule %s has no test case; add one, or nil with the name of the test that covers it", r.ID)
-		}
+		_, listed := tests[r.ID]
+		assert.True(t, listed, "the rule %s has no test case; add one, or nil with the name of the test that covers it", r.ID)
 	}
 	for id, texts := range tests {
 		r, ok := rule.Lookup(id)
-		if !ok {
-			t.Errorf("the rule %s is gone; a rule must never be removed", id)
-		}
+		assert.True(t, ok, "the rule %s is gone; a rule must never be removed", id)
 		for _, text := range texts {
 			line := strings.Count(text, "\n")
-			if got := findings(t, text); len(got) != 1 || got[0].Rule != id || got[0].Severity != r.Severity || got[0].Source.Line != line {
-				t.Errorf("%sgot %+v, want only the %s %s on line %d", text, got, r.Severity, id, line)
-			}
-			if got := findings(t, text, id); len(got) > 0 {
-				t.Errorf("%sgot %+v, want nothing when %s is ignored", text, got, id)
-			}
+			got := findings(t, text)
+			require.Len(t, got, 1, text)
+			assert.Equal(t, id, got[0].Rule, text)
+			assert.Equal(t, r.Severity, got[0].Severity, text)
+			assert.Equal(t, line, got[0].Source.Line, text)
+			assert.Empty(t, findings(t, text, id), "%swith %s ignored", text, id)
 		}
 	}
 	for _, valid := range []string{
@@ -222,9 +222,7 @@ func TestEveryRuleIsReportedUnderItsID(t *testing.T) {
 		templateDoc("{name: a, firstAvailable: [{name: x, deviceClassName: vf}, {name: z, deviceClassName: vf}]}", "", "podIfName: x"),
 		templateDoc(one+","+other, "a", "podIfName: x"),
 	} {
-		if got := findings(t, valid); len(got) > 0 {
-			t.Errorf("%sgot %+v, want no findings", valid, got)
-		}
+		assert.Empty(t, findings(t, valid), valid)
 	}
 }
 

@@ -81,13 +81,9 @@ spec: {hostNetwork: true}
 ---
 {apiVersion: apps/v1, kind: DaemonSet, metadata: {name: proxy}, spec: {template: {spec: {hostNetwork: true}}}}
 `
-	if err := os.WriteFile(filepath.Join(dir, "pods.yaml"), []byte(pods), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "pods.yaml"), []byte(pods), 0o600))
 	w, err := lint.Load(t.Context(), input.Options{Paths: []string{dir}}, "")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 
 	report := w.Lint(t.Context())
 	assert.Empty(t, report.Faults)
@@ -101,9 +97,8 @@ spec: {hostNetwork: true}
 	require.Len(t, e.Pods, 3)
 	require.Len(t, e.Pods[0].Warnings, 1)
 	for _, p := range e.Pods {
-		if len(p.Attachments) != 0 || len(p.Decisions) != 1 {
-			t.Errorf("pod %s: %+v", p.Name, p)
-		}
+		assert.Empty(t, p.Attachments, "pod %s", p.Name)
+		assert.Len(t, p.Decisions, 1, "pod %s", p.Name)
 	}
 }
 
@@ -111,30 +106,22 @@ spec: {hostNetwork: true}
 func TestExplainMissingIPAM(t *testing.T) {
 	bin := t.TempDir()
 	for _, name := range []string{"bridge", "own"} {
-		if err := os.WriteFile(filepath.Join(bin, name), []byte("#!"), 0o700); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.WriteFile(filepath.Join(bin, name), []byte("#!"), 0o700))
 	}
 	for kind, faulty := range map[string]bool{"bridge": true, "own": false} {
 		file := filepath.Join(t.TempDir(), "a.yaml")
 		text := `{"apiVersion":"v1","kind":"Pod","metadata":{"name":"web","annotations":{"k8s.v1.cni.cncf.io/networks":"n"}}}
 {"apiVersion":"k8s.cni.cncf.io/v1","kind":"NetworkAttachmentDefinition","metadata":{"name":"n"},"spec":{"config":"{\"type\":\"` + kind + `\",\"ipam\":{\"type\":\"nosuch\"}}"}}`
-		if err := os.WriteFile(file, []byte(strings.ReplaceAll(text, "}\n{", "}\n---\n{")), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.WriteFile(file, []byte(strings.ReplaceAll(text, "}\n{", "}\n---\n{")), 0o600))
 		w, err := lint.Load(t.Context(), input.Options{Paths: []string{file}}, "")
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		e, err := w.Explain(t.Context(), "", bin)
 		require.NoError(t, err, kind)
 		require.Len(t, e.Pods, 1, kind)
 		require.NotEqual(t, faulty, e.Pods[0].OK, kind)
 		require.Equal(t, 1, len(e.Pods[0].Faults)+len(e.Pods[0].Warnings), kind)
 		want := map[bool]rule.ID{true: "missing-plugin", false: "missing-ipam-plugin"}[faulty]
-		if got := append(e.Pods[0].Faults, e.Pods[0].Warnings...)[0].Rule; got != want {
-			t.Errorf("%s: got the rule %s, want %s", kind, got, want)
-		}
+		assert.Equal(t, want, append(e.Pods[0].Faults, e.Pods[0].Warnings...)[0].Rule, kind)
 	}
 }
 

@@ -10,6 +10,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
 	"github.com/weftnet/weft/internal/kube/kubetest"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
@@ -43,25 +46,21 @@ func TestNodesOwnAnswerIsNotTheRouters(t *testing.T) {
 			defer api.DeletePod(context.WithoutCancel(t.Context()), "kube-system", "agent")
 			server.Inject(kubetest.Fault{Verb: "list", Resource: "events", Times: 1, Before: func() { // the check asks why its pod waits
 				pods, _ := api.List(t.Context(), rest.Pods(), "default")
-				if _, err := api.PatchPod(t.Context(), "default", pods[0].Meta.Name, "status", []rest.Op{{Op: "add", Path: "/status", Value: json.RawMessage(status)}}); err != nil {
-					t.Error(err)
-				}
+				_, err := api.PatchPod(t.Context(), "default", pods[0].Meta.Name, "status", []rest.Op{{Op: "add", Path: "/status", Value: json.RawMessage(status)}})
+				assert.NoError(t, err)
 			}})
 			var progress strings.Builder
 			o.Network = "bridged"
 			o.Nodes = []string{"n1"}
 			o.Progress = &progress
 			r, err := Run(t.Context(), api, o)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if !strings.HasPrefix(progress.String(), "weft: "+c.first) {
-				t.Errorf("want %q first in:\n%s", c.first, &progress)
-			}
+			require.NoError(t, err)
+			assert.True(t, strings.HasPrefix(progress.String(), "weft: "+c.first), "want %q first in:\n%s", c.first, &progress)
 			unchecked := strings.Contains(fmt.Sprint(r.Unseen), "whether a router answers on n1")
-			if len(r.Problems) > 0 || len(r.Warnings) != c.warnings || len(r.answering()) != c.answers || unchecked != (c.answers == 0) {
-				t.Errorf("got %+v, want %d warnings and %d gateways that answer", r, c.warnings, c.answers)
-			}
+			assert.Empty(t, r.Problems)
+			assert.Len(t, r.Warnings, c.warnings)
+			assert.Len(t, r.answering(), c.answers)
+			assert.Equal(t, c.answers == 0, unchecked)
 		})
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/weftnet/weft/internal/cause"
@@ -119,8 +121,11 @@ func TestANodeThatAloneReachesNobodyIsAtFault(t *testing.T) {
 			c.members = append(c.members, m)
 		}
 		c.blame(t.Context())
-		if got := c.report().Problems; len(got) == 0 || !strings.HasPrefix(got[0], want) || strings.Contains(want, "fault") && len(got) > 1 {
-			t.Errorf("without the paths %s: got %q, want %q", cut, got, want)
+		got := c.report().Problems
+		require.NotEmpty(t, got, "without the paths %s", cut)
+		assert.True(t, strings.HasPrefix(got[0], want), "without the paths %s", cut)
+		if strings.Contains(want, "fault") {
+			assert.Len(t, got, 1, "without the paths %s", cut)
 		}
 	}
 }

@@ -227,13 +227,9 @@ func checkDemo(t *testing.T, r *sandbox.Report) {
 	})
 
 	byJSON := r.Pods[4]
-	if got := byJSON.Interfaces[1].MAC; got != "c2:b0:57:49:47:f1" {
-		t.Errorf("the asked MAC is %s", got)
-	}
+	assert.Equal(t, "c2:b0:57:49:47:f1", byJSON.Interfaces[1].MAC)
 	for _, p := range r.Pods {
-		if p.Interfaces[1].PluginMilliseconds <= 0 {
-			t.Errorf("pod %s: no plugin time", p.Name)
-		}
+		assert.Positive(t, p.Interfaces[1].PluginMilliseconds, "pod %s", p.Name)
 	}
 
 	status := byJSON.NetworkStatus

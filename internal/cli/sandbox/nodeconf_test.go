@@ -7,11 +7,11 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
 	"github.com/weftnet/weft/internal/cni/netconf"
@@ -37,17 +37,12 @@ func nodeDir(t *testing.T, files map[string]string) string {
 func published(t *testing.T, dir string) (*nodeFiles, *netconf.Conf, []netconf.Network) {
 	t.Helper()
 	f, err := findFiles(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	list, err := f.runtimeConf("/bins")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	conf, warnings, err := netconf.Parse(list.Plugins[0].Bytes)
-	if err != nil || len(warnings) > 0 {
-		t.Fatalf("parse %s: got the warnings %v and the error %v, want neither", list.Plugins[0].Bytes, warnings, err)
-	}
+	require.NoError(t, err)
+	require.Empty(t, warnings)
 	assert.Equal(t, "weft-cni", conf.Type)
 	assert.Equal(t, "/bins", conf.BinDir)
 	assert.Equal(t, stateDir, conf.StateDir)
@@ -87,12 +82,10 @@ func TestNodeWithMultus(t *testing.T) {
 	assert.True(t, conf.NamespaceIsolation, "conf.NamespaceIsolation")
 	assert.Equal(t, filepath.Join(dir, "net.d"), conf.ConfDir)
 	assert.Equal(t, a, f.pods)
-	if want := []string{"by-name", a, "/etc/cni/net.d/none.conf"}; !slices.Equal(conf.DefaultNetworks, want) {
-		t.Errorf("default networks %q, want %q", conf.DefaultNetworks, want)
-	}
-	if len(networks) != 2 || networks[0].Name != "mv" || networks[1].Name != "x" {
-		t.Errorf("networks %+v", networks)
-	}
+	assert.Equal(t, []string{"by-name", a, "/etc/cni/net.d/none.conf"}, conf.DefaultNetworks)
+	require.Len(t, networks, 2)
+	assert.Equal(t, "mv", networks[0].Name)
+	assert.Equal(t, "x", networks[1].Name)
 }
 
 // Thin Multus configurations have inline delegates.

@@ -126,12 +126,12 @@ func TestHint(t *testing.T) {
 	assert.NotContains(t, got, "max_user_namespaces")
 	assert.NotContains(t, got, "userns_clone")
 	clear(settings)
-	if got := hint(1000, read); !strings.Contains(got, "sudo") || strings.Contains(got, "sysctl") {
-		t.Errorf("nothing known: got %q", got)
-	}
-	if got := hint(0, read); !strings.Contains(got, "--privileged") || strings.Contains(got, "sudo") {
-		t.Errorf("root: got %q", got)
-	}
+	got = hint(1000, read)
+	assert.Contains(t, got, "sudo")
+	assert.NotContains(t, got, "sysctl")
+	got = hint(0, read)
+	assert.Contains(t, got, "--privileged")
+	assert.NotContains(t, got, "sudo")
 }
 
 func TestPluginTimes(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/weftnet/weft/internal/cni/hostlink"
@@ -44,8 +45,10 @@ func TestFirstMatchingAlternativeChoosesOneLink(t *testing.T) {
 		if err == nil {
 			got, err = choice.Resolve(links)
 		}
-		if got != want && (err == nil || !strings.Contains(want, " ") || !strings.Contains(err.Error(), want)) {
-			t.Errorf("%s: got %q, %v, want %q", annotation, got, err, want)
+		if wantsError := strings.Contains(want, " "); wantsError {
+			assert.ErrorContains(t, err, want, annotation)
+		} else {
+			assert.Equal(t, want, got, "%s: %v", annotation, err)
 		}
 	}
 }

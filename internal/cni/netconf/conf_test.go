@@ -227,9 +227,7 @@ func TestConfErrors(t *testing.T) {
 func TestConfWarnings(t *testing.T) {
 	conf, warnings, err := netconf.Parse([]byte(`{"name":"m","LogFile":"/l","cniConf":"/x","name":"n","logLevel":"info",
 		"defaultNetworks":["a"],"logOptions":{"maxAge":7,"localTime":true},"delegates":[{"type":"a"}],"strict":null}`))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	assert.Equal(t, "n", conf.Name)
 	assert.Equal(t, "/l", conf.Log.File)
 	assert.Equal(t, "panic", conf.Log.Level)
@@ -240,9 +238,7 @@ func TestConfWarnings(t *testing.T) {
 	for _, w := range warnings {
 		got = append(got, w.Field)
 	}
-	if diff := cmp.Diff([]string{"LogFile", "cniConf", "name", "logLevel", "logOptions", "defaultNetworks"}, got); diff != "" {
-		t.Errorf("warnings (-want +got):\n%s", diff)
-	}
+	assert.Equal(t, []string{"LogFile", "cniConf", "name", "logLevel", "logOptions", "defaultNetworks"}, got, "warnings")
 }
 
 func TestParseNetwork(t *testing.T) {
@@ -318,9 +314,7 @@ func FuzzConf(f *testing.F) {
 	f.Add([]byte(`{"cniVersion":`))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		conf, _, err := netconf.Parse(b)
-		if (conf == nil) == (err == nil) {
-			t.Fatalf("configuration %v, error %v", conf, err)
-		}
+		require.NotEqual(t, err == nil, conf == nil, "configuration %v, error %v", conf, err)
 		checkErrors(t, err)
 		if conf != nil {
 			assert.Positive(t, conf.Timeout)
@@ -349,9 +343,10 @@ func FuzzNetwork(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if n.Name != "" && netconf.NetworkName(n.Name) != nil || len(n.Plugins) == 0 {
-			t.Errorf("accepted %+v", n)
+		if n.Name != "" {
+			require.NoError(t, netconf.NetworkName(n.Name))
 		}
+		assert.NotEmpty(t, n.Plugins)
 		for _, p := range n.Plugins {
 			assert.NotRegexp(t, "[/\x00]", p.Type)
 			assert.NotEmpty(t, p.Type)
@@ -361,23 +356,20 @@ func FuzzNetwork(f *testing.F) {
 			assert.Contains(t, string(b), string(p.Conf))
 			var keys struct{ Capabilities json.RawMessage }
 			var want map[string]bool
-			if err := json.Unmarshal(p.Conf, &keys); err != nil {
-				t.Fatal(err)
+			require.NoError(t, json.Unmarshal(p.Conf, &keys))
+			raw := keys.Capabilities
+			if raw != nil {
+				assert.NoError(t, json.Unmarshal(raw, &want), "accepted capabilities %s", raw)
 			}
-			if raw := keys.Capabilities; raw != nil && json.Unmarshal(raw, &want) != nil {
-				t.Errorf("accepted capabilities %s", raw)
-			}
-			if diff := cmp.Diff(want, p.Capabilities); diff != "" {
-				t.Errorf("capabilities of %s (-want +got):\n%s", p.Conf, diff)
-			}
+			assert.Equal(t, want, p.Capabilities, "capabilities of %s", p.Conf)
 		}
 	})
 }
 
 func checkErrors(t *testing.T, err error) {
 	t.Helper()
-	if err != nil && len(cnierr.All(err)) == 0 {
-		t.Errorf("the error contains no CNI error: %v", err)
+	if err != nil {
+		assert.NotEmpty(t, cnierr.All(err), "the error contains no CNI error: %v", err)
 	}
 	for _, f := range cnierr.All(err) {
 		assert.Equal(t, cnierr.Config, f.Code)

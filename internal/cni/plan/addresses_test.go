@@ -39,20 +39,21 @@ func TestAddressRequest(t *testing.T) {
 	assert.EqualValues(t, "lowest", r.Order)
 	assert.Empty(t, r.Claim)
 	assert.Equal(t, "10.0.0.7", r.Ranges[0].Requested.String())
-	if r := claimed.IPAM; r.Claim != "vm.lan" || r.Interface != "net2" || r.Ranges[0].Requested.IsValid() {
-		t.Errorf("second request: %+v", r)
-	}
-	if p.Attachments[0].IPAM != nil || len(p.Warnings) > 0 {
-		t.Errorf("plan: %+v", p)
-	}
+	r = claimed.IPAM
+	assert.Equal(t, "vm.lan", r.Claim)
+	assert.Equal(t, "net2", r.Interface)
+	assert.False(t, r.Ranges[0].Requested.IsValid(), "second request: %+v", r)
+	assert.Nil(t, p.Attachments[0].IPAM)
+	assert.Empty(t, p.Warnings)
 	sameJSON(t, "plugin", fixed.Conf.Plugins[fixed.IPAMPlugin].Conf, clearedPlugin)
 
 	f = onLAN(plan.IPAMEnabled, leasedPlugin, "["+withClaim+"]")
 	f.args = "IP=10.0.0.8/24;GATEWAY=10.0.0.1"
 	p = mustPlan(t, f)
-	if r := p.Attachments[1].IPAM; r.Claim != "" || r.Ranges[0].Requested.String() != "10.0.0.8" || r.Ranges[0].Gateway.String() != "10.0.0.1" {
-		t.Errorf("request from CNI_ARGS: %+v", r)
-	}
+	r = p.Attachments[1].IPAM
+	assert.Empty(t, r.Claim)
+	assert.Equal(t, "10.0.0.8", r.Ranges[0].Requested.String())
+	assert.Equal(t, "10.0.0.1", r.Ranges[0].Gateway.String())
 	wantWarning(t, p, "does not set allowPersistentIPs")
 }
 

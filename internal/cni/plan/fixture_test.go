@@ -156,9 +156,7 @@ func (f *fixture) make(t testing.TB) (*plan.Plan, error) {
 func checkErrors(t testing.TB, err error) {
 	t.Helper()
 	all := cnierr.All(err)
-	if len(all) == 0 {
-		t.Errorf("the error contains no CNI error: %v", err)
-	}
+	assert.NotEmpty(t, all, "the error contains no CNI error: %v", err)
 	for _, f := range all {
 		text := f.Error()
 		assert.NotZero(t, f.Code)
@@ -167,9 +165,7 @@ func checkErrors(t testing.TB, err error) {
 		assert.NotRegexp(t, "[\n\r]", text)
 		assert.LessOrEqual(t, len(text), cnierr.MaxText)
 		assert.NotContains(t, strings.ToLower(text), "not found")
-		if f.Code == cnierr.Internal {
-			t.Errorf("internal error: %q", text)
-		}
+		assert.NotEqual(t, cnierr.Internal, f.Code, "internal error: %q", text)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
 	"github.com/weftnet/weft/internal/cni/netconf"
@@ -23,16 +24,13 @@ func checkPlan(t testing.TB, p *plan.Plan) {
 	names := map[string]bool{}
 	families := map[bool]bool{}
 	for i, a := range p.Attachments {
-		if err := selection.InterfaceName(a.IfName); err != nil || names[a.IfName] {
-			t.Errorf("attachment %d: interface name %q: %v, or taken", i, a.IfName, err)
-		}
+		err := selection.InterfaceName(a.IfName)
+		require.NoError(t, err, "attachment %d: interface name %q", i, a.IfName)
+		assert.False(t, names[a.IfName], "attachment %d: interface name %q", i, a.IfName)
 		names[a.IfName] = true
-		if err := netconf.NetworkName(a.Conf.Name); err != nil {
-			t.Errorf("attachment %d: network name %q %v", i, a.Conf.Name, err)
-		}
-		if !netconf.KnownVersion(a.Conf.CNIVersion) || len(a.Conf.Plugins) == 0 {
-			t.Errorf("attachment %d: version %q, %d plugins", i, a.Conf.CNIVersion, len(a.Conf.Plugins))
-		}
+		assert.NoError(t, netconf.NetworkName(a.Conf.Name), "attachment %d", i)
+		assert.True(t, netconf.KnownVersion(a.Conf.CNIVersion), "attachment %d", i)
+		assert.NotEmpty(t, a.Conf.Plugins, "attachment %d", i)
 
 		for _, plugin := range a.Conf.Plugins {
 			assert.NotContains(t, plugin.Type, "/", "attachment %d", i)
@@ -41,24 +39,18 @@ func checkPlan(t testing.TB, p *plan.Plan) {
 			assert.True(t, json.Valid(plugin.Conf), "attachment %d", i)
 		}
 		for name, value := range a.RuntimeConfig {
-			if !json.Valid(value) {
-				t.Errorf("attachment %d: argument %s is %q", i, name, value)
-			}
+			assert.True(t, json.Valid(value), "attachment %d: argument %s is %q", i, name, value)
 		}
 		for _, g := range a.Gateways {
-			if families[g.Is4()] {
-				t.Errorf("attachment %d: a second gateway of a family, %v", i, g)
-			}
+			assert.False(t, families[g.Is4()], "attachment %d: a second gateway of a family, %v", i, g)
 			families[g.Is4()] = true
 		}
 	}
 
-	if len(p.Attachments) == 0 || len(p.Attachments) > plan.MaxNetworks+1 {
-		t.Errorf("%d attachments", len(p.Attachments))
-	}
-	if _, err := json.Marshal(p); err != nil {
-		t.Errorf("encode plan: %v", err)
-	}
+	assert.NotEmpty(t, p.Attachments)
+	assert.LessOrEqual(t, len(p.Attachments), plan.MaxNetworks+1)
+	_, err := json.Marshal(p)
+	assert.NoError(t, err, "encode plan")
 }
 
 // FuzzPlan varies the configuration, both annotations, a NAD, a file and CNI_ARGS.

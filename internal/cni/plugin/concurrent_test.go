@@ -14,6 +14,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
 	"github.com/weftnet/weft/internal/cni/plugin"
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/journal"
@@ -66,16 +69,18 @@ func TestConcurrentAddAndDel(t *testing.T) {
 	wantAlone := func(a answer, first, last string) {
 		t.Helper()
 		e := f.events() // a start and an end per delegate
-		if a.status != 0 || len(e) != 8 || e[0].Type != first || e[1].Type != first || e[6].Type != last || e[7].Type != last {
-			t.Fatalf("want %s before and %s after the others: %+v\n%+v", first, last, a, e)
-		}
+		require.Zero(t, a.status, a)
+		require.Len(t, e, 8)
+		require.Equal(t, first, e[0].Type)
+		require.Equal(t, first, e[1].Type)
+		require.Equal(t, last, e[6].Type)
+		require.Equal(t, last, e[7].Type)
 		f.calls()
 	}
 	wantAlone(f.runBlocked("ADD", "net2 to be attached", f.recorded(`"done","item":2`)), "pa", "netf")
 	for i, a := range f.decoded().Attachments[1:3] {
-		if a.IfName != fmt.Sprint("net", i+1) || !strings.Contains(string(a.Result), fmt.Sprintf("10.%d.0.2/24", i+2)) {
-			t.Errorf("attachment %d is %s with %s", i+1, a.IfName, a.Result)
-		}
+		assert.Equal(t, fmt.Sprint("net", i+1), a.IfName)
+		assert.Contains(t, string(a.Result), fmt.Sprintf("10.%d.0.2/24", i+2))
 	}
 	wantAlone(f.runBlocked("DEL", "net1 to be detached", f.recorded(`"undone","item":1`)), "netf", "pa")
 	f.wantClean()

@@ -49,13 +49,13 @@ func TestSafeText(t *testing.T) {
 		strings.Repeat("x", 1e6): "",
 	} {
 		got := safeText("DEL", in)
-		if strings.Contains(got, "\n") || len(got) > maxErrorText || (want != "" && got != want) {
-			t.Errorf("safeText(%.20q) = %.40q (%d bytes), want %q", in, got, len(got), want)
+		assert.NotContains(t, got, "\n", "safeText(%.20q)", in)
+		assert.LessOrEqual(t, len(got), maxErrorText, "safeText(%.20q)", in)
+		if want != "" {
+			assert.Equal(t, want, got, "safeText(%.20q)", in)
 		}
 	}
-	if got := safeText("ADD", "not found"); got != "not found" {
-		t.Errorf("ADD: %q", got)
-	}
+	assert.Equal(t, "not found", safeText("ADD", "not found"))
 }
 
 // Without CNI_COMMAND, weft-cni prints help, its version or a usage error.
@@ -87,10 +87,10 @@ func TestUsage(t *testing.T) {
 			assert.Contains(t, stdout.String(), c.stdout)
 			assert.Contains(t, stderr.String(), c.stderr)
 			if c.stdout == "" {
-				assert.LessOrEqual(t, stdout.Len(), 0)
+				assert.Empty(t, stdout.String())
 			}
 			if c.stderr == "" {
-				assert.LessOrEqual(t, stderr.Len(), 0)
+				assert.Empty(t, stderr.String())
 			}
 		})
 	}
@@ -104,9 +104,8 @@ func TestUsage(t *testing.T) {
 		Stdout: &stdout,
 		Stderr: &stdout,
 	})
-	if code != 0 || !strings.Contains(stdout.String(), "supportedVersions") {
-		t.Errorf("VERSION with an argument: exit %d, %s", code, &stdout)
-	}
+	assert.Zero(t, code, "VERSION with an argument")
+	assert.Contains(t, stdout.String(), "supportedVersions", "VERSION with an argument")
 }
 
 func TestLogger(t *testing.T) {

@@ -13,6 +13,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
@@ -189,9 +192,7 @@ func TestStandardPlugins(t *testing.T) {
 	needs := func(kind string) func(env) {
 		return func(e env) {
 			ok, err := e.host.CanMake(kind)
-			if err != nil {
-				e.t.Fatal(err)
-			}
+			require.NoError(e.t, err)
 			if !ok {
 				e.t.Skipf("this kernel makes no %s links", kind)
 			}
@@ -233,13 +234,9 @@ func TestStandardPlugins(t *testing.T) {
 			},
 			check: func(e env, l kernel.Link) {
 				for _, want := range []string{"10.2.0.77/24", "fd02::77/64"} {
-					if !slices.Contains(l.Addrs, netip.MustParsePrefix(want)) {
-						e.t.Errorf("addresses %v lack %s", l.Addrs, want)
-					}
+					assert.Contains(e.t, l.Addrs, netip.MustParsePrefix(want))
 				}
-				if fmt.Sprint(l.MAC) != "02:00:00:00:00:77" {
-					e.t.Errorf("MAC %v", l.MAC)
-				}
+				assert.Equal(e.t, "02:00:00:00:00:77", fmt.Sprint(l.MAC))
 			},
 		},
 		"tuning": {link: "veth", conf: func(e env) any {
@@ -248,9 +245,7 @@ func TestStandardPlugins(t *testing.T) {
 				map[string]any{"type": "tuning", "mtu": 1400, "dataDir": e.dir + "/tuning"},
 			}}
 		}, check: func(e env, l kernel.Link) {
-			if l.MTU != 1400 {
-				e.t.Errorf("MTU %d", l.MTU)
-			}
+			assert.Equal(e.t, 1400, l.MTU)
 		}},
 		"bandwidth": {
 			link: "veth", needs: needs("ifb"), selection: `,"bandwidth":{"ingressRate":1000000,"ingressBurst":1000000,"egressRate":1000000,"egressBurst":1000000}`,
@@ -262,9 +257,8 @@ func TestStandardPlugins(t *testing.T) {
 			},
 			check: func(e env, _ kernel.Link) {
 				links, err := e.host.Links()
-				if err != nil || !slices.ContainsFunc(links, func(l kernel.Link) bool { return l.Kind == "ifb" }) {
-					e.t.Errorf("no ifb link on the host: %v, %v", links, err)
-				}
+				require.NoError(e.t, err)
+				assert.True(e.t, slices.ContainsFunc(links, func(l kernel.Link) bool { return l.Kind == "ifb" }), "no ifb link on the host")
 			},
 		},
 		"portmap": {
@@ -283,9 +277,8 @@ func TestStandardPlugins(t *testing.T) {
 			},
 			check: func(e env, _ kernel.Link) {
 				out, err := exec.CommandContext(e.t.Context(), "nft", "list", "ruleset").CombinedOutput()
-				if err != nil || !strings.Contains(string(out), "8080") {
-					e.t.Errorf("no rule for port 8080: %v\n%s", err, out)
-				}
+				require.NoError(e.t, err, "%s", out)
+				assert.Contains(e.t, string(out), "8080", "no rule for port 8080")
 			},
 		},
 		"host-device": {link: "veth", conf: func(e env) any {
@@ -294,9 +287,8 @@ func TestStandardPlugins(t *testing.T) {
 		}, check: func(e env, _ kernel.Link) {
 			e.t.Cleanup(func() {
 				links, err := e.host.Links()
-				if err != nil || !slices.ContainsFunc(links, func(l kernel.Link) bool { return l.Name == "hd0" }) {
-					e.t.Errorf("hd0 did not return to the host: %v, %v", links, err)
-				}
+				require.NoError(e.t, err)
+				assert.True(e.t, slices.ContainsFunc(links, func(l kernel.Link) bool { return l.Name == "hd0" }), "hd0 did not return to the host")
 			})
 		}},
 		"loopback": {conf: func(env) any {
@@ -312,8 +304,10 @@ func TestStandardPlugins(t *testing.T) {
 			e.pod(networks, `[{"name":"neta"`+c.selection+`}]`)
 			e.ok("ADD")
 			l, found := e.link("net1")
-			if c.link != "" && (!found || l.Kind != c.link || len(l.Addrs) == 0) {
-				t.Errorf("net1 is %+v (%v), want a %s link with an address", l, found, c.link)
+			if c.link != "" {
+				require.True(t, found, "net1 is missing")
+				assert.Equal(t, c.link, l.Kind)
+				assert.NotEmpty(t, l.Addrs)
 			}
 			if c.check != nil {
 				c.check(e, l)

@@ -13,6 +13,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
 	"github.com/weftnet/weft/internal/cni/netstatus"
 	"github.com/weftnet/weft/internal/cni/planner/plannertest"
 	"github.com/weftnet/weft/internal/cni/protocol/apply"
@@ -133,23 +136,19 @@ func TestPlugDefaultRoutes(t *testing.T) {
 func TestPlugPutsRoutesBackExactly(t *testing.T) {
 	f, a := newRouted(t, "")
 	before, err := f.ns.SaveDefaultRoutes(kernel.IPv4)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	before[0].Metric, before[0].MTU = 77, 1300
-	if err := f.ns.RestoreDefaultRoutes(kernel.IPv4, before, "eth1"); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, f.ns.RestoreDefaultRoutes(kernel.IPv4, before, "eth1"))
 	want, err := f.ns.DefaultRoutes(kernel.IPv4)
-	if err != nil || len(want) != 2 {
-		t.Fatal(want, err)
-	}
+	require.NoError(t, err)
+	require.Len(t, want, 2)
 	f.hotPlug(a, asks2, 0)
 	f.hotPlug(a, "", 0)
 	got, err := f.ns.SaveDefaultRoutes(kernel.IPv4)
-	if err != nil || len(got) != 2 || got[1].Metric != 77 || got[1].MTU != 1300 {
-		t.Errorf("%+v, %v: want %v", got, err, want)
-	}
+	require.NoError(t, err)
+	require.Len(t, got, 2)
+	assert.Equal(t, 77, got[1].Metric)
+	assert.Equal(t, 1300, got[1].MTU)
 }
 
 // For an older record without saved routes, the primary network's gateway is restored.

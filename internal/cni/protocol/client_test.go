@@ -9,7 +9,6 @@ import (
 	"io"
 	"net"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -96,17 +95,12 @@ func TestPlanWithNeeds(t *testing.T) {
 		read = append(read, n)
 		return plan.File{Found: true, Data: []byte("bytes of " + n)}
 	})
-	if err != nil || p.PodName != "web" {
-		t.Fatalf("plan %+v, %v", p, err)
-	}
-	if want := []plan.Need{"confDir/a", "path//etc/b", "chain/c"}; !slices.Equal(read, want) {
-		t.Errorf("read %q, want %q", read, want)
-	}
+	require.NoError(t, err)
+	require.Equal(t, "web", p.PodName)
+	assert.Equal(t, []plan.Need{"confDir/a", "path//etc/b", "chain/c"}, read)
 
 	c.Close()
-	if len(seen) != 3 {
-		t.Fatalf("%d requests, want 3", len(seen))
-	}
+	require.Len(t, seen, 3)
 	for i, want := range []string{"cid1-eth0/0", "cid1-eth0/1", "cid1-eth0/2"} {
 		r := seen[i]
 		assert.Equal(t, want, r.RequestID, "request %d", i)
@@ -121,9 +115,7 @@ func TestPlanWithNeeds(t *testing.T) {
 	assert.EqualValues(t, "chain/c", last[2].Need)
 	assert.Equal(t, "bytes of chain/c", string(last[2].Data))
 	assert.Equal(t, "bytes of confDir/a", string(last[0].Data))
-	if len(testRequest.Files) != 0 {
-		t.Error("the caller's request was changed")
-	}
+	assert.Empty(t, testRequest.Files, "the caller's request was changed")
 }
 
 // Each peer sends one kind of invalid response.
@@ -276,9 +268,7 @@ func TestDialErrors(t *testing.T) {
 	dir := t.TempDir()
 	dead := filepath.Join(dir, "dead.sock")
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: dead})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	l.SetUnlinkOnClose(false)
 	l.Close()
 	for name, c := range map[string]struct {

@@ -161,14 +161,13 @@ func TestErrors(t *testing.T) {
 		elements, _, err := selection.Parse(text)
 		all := cnierr.All(err)
 		if want == "" {
-			if len(all) != 2 {
-				t.Errorf("%s: %v, want two errors", text, err)
-			}
+			assert.Len(t, all, 2, text)
 			continue
 		}
-		if len(all) != 1 || elements != nil || all[0].Code != cnierr.Config || !strings.Contains(all[0].Error(), want) {
-			t.Errorf("%s\n got %v\nwant %s", text, err, want)
-		}
+		require.Len(t, all, 1, text)
+		assert.Nil(t, elements, text)
+		assert.Equal(t, cnierr.Config, all[0].Code, text)
+		assert.ErrorContains(t, all[0], want, text)
 	}
 }
 
@@ -255,13 +254,12 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, s string) {
 		elements, _, err := selection.Parse(s)
 		if err != nil {
-			if elements != nil || len(cnierr.All(err)) == 0 {
-				t.Fatalf("elements %v, error %v", elements, err)
-			}
+			require.Nil(t, elements)
+			require.NotEmpty(t, cnierr.All(err))
 			for _, f := range cnierr.All(err) {
-				if f.Code != cnierr.Config || f.Text == "" || strings.ContainsAny(f.Error(), "\n\r\x00") {
-					t.Errorf("malformed error %+v", f)
-				}
+				assert.Equal(t, cnierr.Config, f.Code)
+				assert.NotEmpty(t, f.Text)
+				assert.False(t, strings.ContainsAny(f.Error(), "\n\r\x00"), "malformed error %+v", f)
 			}
 			return
 		}
@@ -284,9 +282,7 @@ func FuzzParse(f *testing.F) {
 				assert.Contains(t, []string{"tcp", "udp", "sctp"}, p.Protocol)
 			}
 			for _, text := range append(e.IPs, e.MAC, e.InfinibandGUID) {
-				if strings.ContainsAny(text, ";=, ") {
-					t.Errorf("accepted %q, which does not survive CNI_ARGS", text)
-				}
+				assert.False(t, strings.ContainsAny(text, ";=, "), "accepted %q, which does not survive CNI_ARGS", text)
 			}
 		}
 	})

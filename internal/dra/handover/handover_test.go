@@ -205,9 +205,8 @@ func TestAttachDetach(t *testing.T) {
 	moves := r.kernel.Count("Move")
 	again, err := r.h.Attach(t.Context(), s)
 	must(t, err)
-	if diff := cmp.Diff(given, again); diff != "" || r.kernel.Count("Move") != moves {
-		t.Errorf("a repeated Attach moved %d links and gave (-first +again):\n%s", r.kernel.Count("Move")-moves, diff)
-	}
+	assert.Empty(t, cmp.Diff(given, again), "a repeated Attach gave other links")
+	assert.Equal(t, moves, r.kernel.Count("Move"), "a repeated Attach moved links")
 	for range 2 {
 		must(t, r.h.Detach(t.Context(), "s1"))
 		r.unchanged()

@@ -141,9 +141,7 @@ func TestVFs(t *testing.T) {
 			r.destroyNetns(t, path, addrs)
 		}
 		check(t, r.h.Detach(t.Context(), end))
-		if diff := cmp.Diff(before, r.homes(t, addrs)); diff != "" {
-			t.Errorf("%s: the VFs changed (-before +now):\n%s", end, diff)
-		}
+		assert.Equal(t, before, r.homes(t, addrs), end)
 	}
 }
 

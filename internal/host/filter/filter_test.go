@@ -8,6 +8,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
 	"github.com/weftnet/weft/internal/host/filter"
@@ -57,10 +59,9 @@ func TestRulesWithEqualPortsAreMerged(t *testing.T) {
 	web := []filter.Ports{{Protocol: 6, From: 80, To: 80}}
 	side := filter.Side{Isolated: true, Allow: []filter.Allow{{Peers: one("10.0.0.0/25"), Ports: web}, {Peers: one("10.1.0.0/24")}, {Peers: one("10.0.0.128/25"), Ports: web}}}
 	got := side.Merged()
-	if len(got) != 2 || !slices.Equal(got[0].Peers, one("10.0.0.0/24")) || !slices.Equal(got[0].Ports, web) || got[1].Ports != nil {
-		t.Errorf("got %v, want 10.0.0.0/24 with port 80, and 10.1.0.0/24 with all", got)
-	}
-	if !slices.Equal(side.Allow[0].Peers, one("10.0.0.0/25")) {
-		t.Errorf("merging changed the shared peers to %v", side.Allow[0].Peers)
-	}
+	require.Len(t, got, 2)
+	assert.Equal(t, one("10.0.0.0/24"), got[0].Peers)
+	assert.Equal(t, web, got[0].Ports)
+	assert.Nil(t, got[1].Ports)
+	assert.Equal(t, one("10.0.0.0/25"), side.Allow[0].Peers, "merging changed the shared peers")
 }

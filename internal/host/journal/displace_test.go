@@ -8,13 +8,13 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -44,23 +44,24 @@ func TestNotAFile(t *testing.T) {
 				must(t, err)
 
 				_, err = s.Read("k")
-				if corrupt, ok := errors.AsType[*CorruptError](err); !ok || corrupt.Path != s.Path("k") || !strings.Contains(err.Error(), kind) {
-					t.Errorf("reading: %v", err)
-				}
+				corrupt, ok := errors.AsType[*CorruptError](err)
+				require.True(t, ok, "want a CorruptError, got %v", err)
+				assert.Equal(t, s.Path("k"), corrupt.Path)
+				assert.ErrorContains(t, err, kind)
 
 				r, err := get(s)
-				corrupt, ok := errors.AsType[*CorruptError](err)
+				corrupt, ok = errors.AsType[*CorruptError](err)
 				require.True(t, ok, "got the error %v", err)
 				require.NotNil(t, r)
 				require.True(t, r.State().Empty, "r.State().Empty")
 				require.ErrorContains(t, err, kind)
 				kept, err := os.Lstat(corrupt.Path)
-				if err != nil || !os.SameFile(before, kept) || filepath.Dir(corrupt.Path) != s.QuarantineDir() {
-					t.Errorf("stat %s: %v; want the original file in the quarantine", corrupt.Path, err)
-				}
-				if why, err := os.ReadFile(corrupt.Path + reasonSuffix); err != nil || string(why) != corrupt.Reason+"\n" {
-					t.Errorf("reason is %q, %v", why, err)
-				}
+				require.NoError(t, err)
+				assert.True(t, os.SameFile(before, kept), "want the original file in the quarantine")
+				assert.Equal(t, s.QuarantineDir(), filepath.Dir(corrupt.Path))
+				why, err := os.ReadFile(corrupt.Path + reasonSuffix)
+				require.NoError(t, err)
+				assert.Equal(t, corrupt.Reason+"\n", string(why))
 
 				in := testIntent("k")
 				must(t, r.Begin(in))
@@ -68,9 +69,8 @@ func TestNotAFile(t *testing.T) {
 				must(t, r.Close())
 
 				must(t, s.PruneQuarantine(time.Now().Add(2*quarantineAge)))
-				if _, err := os.Lstat(corrupt.Path); (err == nil) != kept.IsDir() {
-					t.Errorf("want the entry pruned unless it is a non-empty directory: %v", err)
-				}
+				_, err = os.Lstat(corrupt.Path)
+				assert.Equal(t, kept.IsDir(), err == nil, "want the entry pruned unless it is a non-empty directory")
 			})
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 )
 
 // testdata/journal/v1 was recorded by version 1. Never regenerate it.
@@ -87,16 +88,13 @@ func TestRecordsOfVersion1(t *testing.T) {
 		t.Run(string(key), func(t *testing.T) {
 			data, err := os.ReadFile(filepath.Join(dir, string(key)+".jsonl"))
 			must(t, err)
-			if sum := sha256.Sum256(data); hex.EncodeToString(sum[:]) != sample.sum {
-				t.Fatal("the sample was changed")
-			}
+			sum := sha256.Sum256(data)
+			require.Equal(t, sample.sum, hex.EncodeToString(sum[:]), "the sample was changed")
 			s := newStore(t)
 			must(t, os.WriteFile(s.Path(key), data, 0o600))
 			got := acquire(t, s, key).State()
 			diff := cmp.Diff(sample.want, got, cmpopts.IgnoreFields(Intent{}, "Body"), cmpopts.IgnoreFields(Phase{}, "Time"))
-			if diff != "" {
-				t.Error(diff)
-			}
+			assert.Empty(t, diff)
 			for i, p := range got.Phases {
 				assert.WithinRange(t, p.Time, began, began.Add(time.Second), "phase %d", i)
 				if i > 0 {
@@ -104,9 +102,9 @@ func TestRecordsOfVersion1(t *testing.T) {
 				}
 			}
 			wantBody(t, got, key)
-			if uid2, err := PodUID(s.dir, key); err != nil || uid2 != uid {
-				t.Errorf("pod UID %q, %v", uid2, err)
-			}
+			uid2, err := PodUID(s.dir, key)
+			require.NoError(t, err)
+			assert.Equal(t, uid, uid2)
 		})
 	}
 }

@@ -10,6 +10,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
@@ -185,19 +188,16 @@ func TestProbeFindsOtherHost(t *testing.T) {
 	s.ip(s.other, "neighbour replace 10.0.0.7 dev net1 nud stale lladdr "+oldMAC, "neighbour replace fd00::7 dev net1 nud stale lladdr "+oldMAC)
 	for _, used := range []string{"10.0.0.1", "fd00::1"} {
 		found, err := s.probe("10.0.0.7", used, "fd00::7")
-		if err != nil || len(found) != 1 || found[0].Addr.String() != used || found[0].MAC.String() != otherMAC {
-			t.Errorf("got %v, %v; want only %s at %s", found, err, used, otherMAC)
-		}
+		require.NoError(t, err)
+		require.Len(t, found, 1)
+		assert.Equal(t, used, found[0].Addr.String())
+		assert.Equal(t, otherMAC, found[0].MAC.String())
 	}
-	if found, err := s.probe("10.0.0.7", "fd00::7"); len(found) > 0 || err != nil {
-		t.Errorf("free addresses: got %v, %v", found, err)
-	}
-	if got := s.cached(podMAC); got != 0 {
-		t.Errorf("the probes changed %d entries in the other host's cache", got)
-	}
-	if got := s.ip(s.pod, "link show net1 up"); got != "" {
-		t.Errorf("the link is still up: %s", got)
-	}
+	found, err := s.probe("10.0.0.7", "fd00::7")
+	assert.Empty(t, found, "free addresses")
+	assert.NoError(t, err, "free addresses")
+	assert.Zero(t, s.cached(podMAC), "entries that the probes changed in the other host's cache")
+	assert.Empty(t, s.ip(s.pod, "link show net1 up"), "the link is still up")
 }
 
 func TestProbeWithoutCarrierIsAnError(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
 	"github.com/weftnet/weft/internal/host/kernel"
@@ -25,9 +26,10 @@ func TestLinks(t *testing.T) {
 	n := pod(t)
 	links, err := n.Links()
 	must(t, err)
-	if len(links) != 3 || links[0].Name != "lo" || links[0].Up || links[0].Kind != "device" {
-		t.Fatalf("got %+v, want lo (down), eth0, net1", links)
-	}
+	require.Len(t, links, 3)
+	require.Equal(t, "lo", links[0].Name)
+	require.False(t, links[0].Up)
+	require.Equal(t, "device", links[0].Kind)
 	at := slices.IndexFunc(links, func(l kernel.Link) bool { return l.Name == "net1" })
 	l := links[at]
 	assert.True(t, l.Up, "l.Up")
@@ -35,9 +37,7 @@ func TestLinks(t *testing.T) {
 	assert.Equal(t, 1500, l.MTU)
 	assert.Len(t, l.MAC, 6)
 	for _, want := range []string{"10.2.0.2/24", "fd02::2/64"} {
-		if !slices.Contains(l.Addrs, netip.MustParsePrefix(want)) {
-			t.Errorf("%s is missing in %v", want, l.Addrs)
-		}
+		assert.Contains(t, l.Addrs, netip.MustParsePrefix(want))
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/host/kernel"
 )
@@ -282,27 +283,23 @@ func namespaceRules() []rule {
 			t, b := on.t, on.bench
 			first, second := b.namespace(t), b.namespace(t)
 			for _, ns := range []kernel.Namespace{first, second} {
-				if id, err := b.NamespaceID(ns.Path); err != nil || id != ns.ID || id == 0 {
-					t.Errorf("NamespaceID of %+v = %d, %v; want its ID, which is not 0", ns, id, err)
-				}
+				id, err := b.NamespaceID(ns.Path)
+				require.NoError(t, err)
+				assert.Equal(t, ns.ID, id)
+				assert.NotZero(t, id)
 			}
-			if first.ID == second.ID {
-				t.Errorf("two have %d", first.ID)
-			}
+			assert.NotEqual(t, second.ID, first.ID)
 			wrong := kernel.Namespace{Path: first.Path, ID: second.ID}
-			if _, err := b.Links(wrong); !errors.Is(err, fs.ErrNotExist) {
-				t.Errorf("different namespace at the same path: %v", err)
-			}
+			_, err := b.Links(wrong)
+			assert.ErrorIs(t, err, fs.ErrNotExist, "different namespace at the same path")
 
 			b.destroy(t, first)
-			if _, err := b.NamespaceID(first.Path); !errors.Is(err, fs.ErrNotExist) {
-				t.Errorf("deleted namespace: %v", err)
-			}
+			_, err = b.NamespaceID(first.Path)
+			assert.ErrorIs(t, err, fs.ErrNotExist, "deleted namespace")
 			l := b.subject(t)
 			for _, ns := range []kernel.Namespace{first, wrong} {
-				if _, err := b.Move(host, l.Index, ns, fakePod); !errors.Is(err, fs.ErrNotExist) {
-					t.Errorf("move to %+v: %v", ns, err)
-				}
+				_, err := b.Move(host, l.Index, ns, fakePod)
+				assert.ErrorIs(t, err, fs.ErrNotExist, "move to %+v", ns)
 			}
 			alike(t, "the link", find(t, b, host, l.Index), l)
 		}},
@@ -315,9 +312,7 @@ func namespaceRules() []rule {
 			b.destroy(t, pod)
 			after, err := b.Links(host)
 			must(t, err)
-			if len(after) != len(before) {
-				t.Errorf("%v became %v", before, after)
-			}
+			assert.Len(t, after, len(before))
 		}},
 		{name: "a VF returns to the host when its namespace is deleted: down, without addresses, under its pod name", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
@@ -343,14 +338,10 @@ func namespaceRules() []rule {
 			}
 
 			b.destroy(t, first)
-			if l := linkOf(t, b, host, addrs[0]); l.Name != fakePod {
-				t.Errorf("the first is %+v", l)
-			}
+			assert.Equal(t, fakePod, linkOf(t, b, host, addrs[0]).Name)
 			index := must1(b.LinkOf(second, addrs[1]))(t).Index
 			b.destroy(t, second)
-			if l := linkOf(t, b, host, addrs[1]); l.Name != devName(index) {
-				t.Errorf("second VF is %+v, its index was %d", l, index)
-			}
+			assert.Equal(t, devName(index), linkOf(t, b, host, addrs[1]).Name)
 		}},
 		{name: "an alternative name that is taken on the host is dropped", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
@@ -363,9 +354,8 @@ func namespaceRules() []rule {
 			b.other(t, host, "other", 0)
 			b.destroy(t, pod)
 			onHost := linkOf(t, b, host, moved.PCI)
-			if onHost.Name != fakePod || !slices.Equal(onHost.AltNames, []string{"free"}) {
-				t.Errorf("returned link is %+v", onHost)
-			}
+			assert.Equal(t, fakePod, onHost.Name)
+			assert.Equal(t, []string{"free"}, onHost.AltNames)
 		}},
 		{name: "a dummy link can be created only once, and removed", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
@@ -380,14 +370,12 @@ func namespaceRules() []rule {
 
 			b.addAltName(t, pod, "dummy0", "an-alt")
 			for _, name := range []string{"dummy0", "an-alt"} {
-				if _, err := b.AddDummy(pod, name); !errors.Is(err, fs.ErrExist) {
-					t.Errorf("%s again: %v", name, err)
-				}
+				_, err := b.AddDummy(pod, name)
+				assert.ErrorIs(t, err, fs.ErrExist, "%s again", name)
 			}
 			must(t, b.Remove(pod, d.Index))
-			if _, err := b.Link(pod, "dummy0"); !errors.Is(err, kernel.ErrNoLink) {
-				t.Errorf("removed: %v", err)
-			}
+			_, err = b.Link(pod, "dummy0")
+			assert.ErrorIs(t, err, kernel.ErrNoLink)
 		}},
 		{name: "a physical link cannot be removed", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
@@ -395,9 +383,7 @@ func namespaceRules() []rule {
 			lo, err := b.Link(host, "lo")
 			must(t, err)
 			for _, index := range []int{l.Index, lo.Index} {
-				if err := b.Remove(host, index); !errors.Is(err, syscall.EOPNOTSUPP) {
-					t.Errorf("Remove(%d) = %v, want EOPNOTSUPP", index, err)
-				}
+				assert.ErrorIs(t, b.Remove(host, index), syscall.EOPNOTSUPP, "Remove(%d)", index)
 			}
 		}},
 	}

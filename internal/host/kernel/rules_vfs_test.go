@@ -331,9 +331,7 @@ func driverRules() []rule {
 			must(t, b.Rename(host, pf.Index, "renamed"))
 			must(t, b.SetVF(b.pf(0), 0, kernel.VFChange{VLAN: new(5)}))
 			wantVF(t, b, b.pf(0), kernel.VF{ID: 0, VLAN: 5})
-			if f := must1(b.Function(b.pf(0)))(t); !slices.Equal(f.Netdevs, []string{"renamed"}) {
-				t.Errorf("got the function %+v, want its link's new name", f)
-			}
+			assert.Equal(t, []string{"renamed"}, must1(b.Function(b.pf(0)))(t).Netdevs)
 			must(t, b.Rename(host, pf.Index, pf.Name))
 		}},
 		{name: "a PF in another namespace keeps its VFs, but their settings cannot be read", on: vfs, vfs: 2, run: func(on trial) {
@@ -343,12 +341,9 @@ func driverRules() []rule {
 			moved, err := b.Move(host, pf.Index, pod, "pf")
 			must(t, err)
 			wantNumVFs(t, b, b.pf(0), 2)
-			if _, err := b.VF(b.pf(0), 0); !errors.Is(err, kernel.ErrNoLink) {
-				t.Errorf("VF: %v", err)
-			}
-			if f := must1(b.Function(b.pf(0)))(t); len(f.Netdevs) != 0 {
-				t.Errorf("got the function %+v, want no links", f)
-			}
+			_, err = b.VF(b.pf(0), 0)
+			assert.ErrorIs(t, err, kernel.ErrNoLink)
+			assert.Empty(t, must1(b.Function(b.pf(0)))(t).Netdevs)
 			_, err = b.Move(pod, moved.Index, host, pf.Name)
 			must(t, err)
 		}},
@@ -364,15 +359,13 @@ func driverRules() []rule {
 			wantNumVFs(t, b, pf, 0)
 			gone(t, b, pod, l.PCI)
 			gone(t, b, host, pf)
-			if f := must1(b.Function(pf))(t); f.Driver != "" || len(f.Netdevs) != 0 || f.TotalVFs == 0 {
-				t.Errorf("got the function %+v, want TotalVFs, but no driver or links", f)
-			}
-			if err := b.SetNumVFs(pf, 1); !errors.Is(err, fs.ErrNotExist) {
-				t.Errorf("numvfs: %v", err)
-			}
-			if _, err := b.VF(pf, 0); !errors.Is(err, kernel.ErrNoLink) {
-				t.Errorf("VF: %v", err)
-			}
+			f := must1(b.Function(pf))(t)
+			assert.Empty(t, f.Driver)
+			assert.Empty(t, f.Netdevs)
+			assert.NotZero(t, f.TotalVFs)
+			assert.ErrorIs(t, b.SetNumVFs(pf, 1), fs.ErrNotExist)
+			_, err = b.VF(pf, 0)
+			assert.ErrorIs(t, err, kernel.ErrNoLink)
 
 			b.bind(t, pf, "igb")
 			linkOf(t, b, host, pf)
@@ -398,9 +391,10 @@ func driverRules() []rule {
 			wantVF(t, b, b.pf(0), kernel.VF{ID: 0, VLAN: 100})
 
 			b.bind(t, l.PCI, "igbvf")
-			if onHost := linkOf(t, b, host, l.PCI); onHost.Up || onHost.Name == fakePod || len(onHost.AltNames) != 0 {
-				t.Errorf("got the link %+v, want it down and without the pod's names", onHost)
-			}
+			onHost := linkOf(t, b, host, l.PCI)
+			assert.False(t, onHost.Up)
+			assert.NotEqual(t, fakePod, onHost.Name)
+			assert.Empty(t, onHost.AltNames)
 		}},
 		{name: "the VF driver is reloaded", on: vfs, run: func(on trial) {
 			t, b := on.t, on.bench
@@ -416,12 +410,12 @@ func driverRules() []rule {
 			must(t, b.SetVF(b.pf(0), 0, kernel.VFChange{VLAN: new(100)}))
 			b.unbind(t, l.PCI)
 			b.bind(t, l.PCI, "vfio-pci")
-			if f := must1(b.Function(l.PCI))(t); f.Driver != "vfio-pci" || len(f.Netdevs) != 0 || f.IOMMUGroup == "" {
-				t.Errorf("got the function %+v, want vfio-pci, an IOMMU group and no links", f)
-			}
-			if l, err := b.LinkOf(host, l.PCI); !errors.Is(err, kernel.ErrNoLink) {
-				t.Errorf("LinkOf() = %+v, %v; want ErrNoLink", l, err)
-			}
+			f := must1(b.Function(l.PCI))(t)
+			assert.Equal(t, "vfio-pci", f.Driver)
+			assert.Empty(t, f.Netdevs)
+			assert.NotEmpty(t, f.IOMMUGroup)
+			_, err := b.LinkOf(host, l.PCI)
+			assert.ErrorIs(t, err, kernel.ErrNoLink)
 			wantVF(t, b, b.pf(0), kernel.VF{ID: 0, VLAN: 100})
 
 			must(t, b.SetVF(b.pf(0), 0, kernel.VFChange{VLAN: new(0)}))
@@ -462,9 +456,8 @@ func driverRules() []rule {
 			t, b := on.t, on.bench
 			b.(*fakeBench).Fail("Functions", syscall.EIO)
 			all, err := b.Functions()
-			if !errors.Is(err, syscall.EIO) || len(all) != 4 {
-				t.Errorf("got %v, %v; want four and EIO", all, err)
-			}
+			assert.ErrorIs(t, err, syscall.EIO)
+			assert.Len(t, all, 4)
 		}},
 	}
 }

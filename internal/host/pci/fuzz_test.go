@@ -23,8 +23,10 @@ func FuzzSysfs(f *testing.F) {
 	shape := regexp.MustCompile(`^[0-9a-f]{4,8}:[0-9a-f]{2}:[01][0-9a-f]\.[0-7]$`)
 
 	f.Fuzz(func(t *testing.T, s string) {
-		if addr, err := ParseAddr(s); (err == nil) != shape.MatchString(s) || err == nil && string(addr) != s {
-			t.Errorf("address %q: %q, %v", s, addr, err)
+		addr, err := ParseAddr(s)
+		assert.Equal(t, shape.MatchString(s), err == nil)
+		if err == nil {
+			assert.Equal(t, s, string(addr))
 		}
 		id, ok := parseVirtfn(s)
 		if ok {
@@ -32,11 +34,14 @@ func FuzzSysfs(f *testing.F) {
 			assert.LessOrEqual(t, id, 1<<16)
 			assert.Regexp(t, "^virtfn", s)
 		}
-		if n, err := parseNumber(s); err == nil && (n < -1<<32 || n > 1<<32) {
-			t.Errorf("number %q: %d", s, n)
+		n, err := parseNumber(s)
+		if err == nil {
+			assert.GreaterOrEqual(t, n, int64(-1<<32))
+			assert.LessOrEqual(t, n, int64(1<<32))
 		}
-		if root := pcieRoot(s); root != "" && !strings.HasPrefix(root, "pci") {
-			t.Errorf("root of %q: %q", s, root)
+		root := pcieRoot(s)
+		if root != "" {
+			assert.True(t, strings.HasPrefix(root, "pci"), "root of %q: %q", s, root)
 		}
 
 		var f Function
@@ -46,8 +51,6 @@ func FuzzSysfs(f *testing.F) {
 		if f.Vendor != "" {
 			assert.Len(t, f.Vendor+f.Device, len("0x15b30x101e"))
 		}
-		if r := rank(s); r != 0 && r != 1 {
-			t.Errorf("rank of %q: %d", s, r)
-		}
+		assert.Contains(t, []int{0, 1}, rank(s), "rank of %q", s)
 	})
 }

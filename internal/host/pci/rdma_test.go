@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
 
 	"github.com/weftnet/weft/internal/host/pci"
 )
@@ -57,9 +58,10 @@ func TestRDMAFunctionOfAnotherClassHasTopology(t *testing.T) {
 		files[root+addr+"/infiniband/erdma_0/x"] = ""
 		f, err := tree(t, files).Function(addr)
 		must(t, err)
-		if f.RDMA != "erdma_0" || f.PCIeRoot != "pci0000:00" || f.NUMANode != 1 || f.Driver != "mlx5_core" {
-			t.Errorf("class %s: got %+v, want its RDMA device, topology and driver", class, f)
-		}
+		assert.Equal(t, "erdma_0", f.RDMA, "class %s", class)
+		assert.Equal(t, "pci0000:00", f.PCIeRoot, "class %s", class)
+		assert.Equal(t, 1, f.NUMANode, "class %s", class)
+		assert.Equal(t, "mlx5_core", f.Driver, "class %s", class)
 	}
 }
 

@@ -192,9 +192,7 @@ func TestFunctions(t *testing.T) {
 				want = test.want(want)
 			}
 			all, err := tree(t, files).Functions()
-			if diff := cmp.Diff(want, all); diff != "" {
-				t.Errorf("(-want +is):\n%s", diff)
-			}
+			assert.Equal(t, want, all)
 			if test.wantErr == "" {
 				assert.NoError(t, err)
 			} else {

@@ -102,9 +102,7 @@ func TestWriteStatus(t *testing.T) {
 			server.Apply(claim)
 			client := claims.New(clientset(t, server), "n1")
 			read, err := client.Claim(t.Context(), types.NamespacedName{Namespace: "default", Name: "c1"})
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 
 			c.fault(server)
 			err = client.WriteStatus(t.Context(), read, ours)
@@ -115,12 +113,8 @@ func TestWriteStatus(t *testing.T) {
 				require.ErrorContains(t, err, "default/c1")
 				assert.True(t, c.fails(err), "got the wrong kind of error: %v", err)
 			}
-			if diff := cmp.Diff(c.drivers, drivers(t, server)); diff != "" {
-				t.Error(diff)
-			}
-			if n := server.Count("update", "resourceclaims"); n != c.writes {
-				t.Errorf("%d writes, want %d", n, c.writes)
-			}
+			assert.Equal(t, c.drivers, drivers(t, server))
+			assert.Equal(t, c.writes, server.Count("update", "resourceclaims"), "writes")
 		})
 	}
 }

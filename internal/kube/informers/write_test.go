@@ -85,12 +85,12 @@ func TestAnnotate(t *testing.T) {
 			if c.err != nil {
 				assert.ErrorIs(t, err, c.err)
 			}
-			if err != nil && !strings.Contains(err.Error(), c.text) {
-				t.Errorf("error %v, want %q", err, c.text)
+			if err != nil {
+				assert.ErrorContains(t, err, c.text)
 			}
 
-			if got := s.Annotation("default", "web", statusKey); got != c.want && c.want != "" {
-				t.Errorf("value %q, want %q", got, c.want)
+			if c.want != "" {
+				assert.Equal(t, c.want, s.Annotation("default", "web", statusKey))
 			}
 			patches, gets := s.Count("patch", ""), s.Count("get", "")
 			if c.patches >= 0 {
@@ -101,9 +101,7 @@ func TestAnnotate(t *testing.T) {
 			}
 			if err == nil {
 				p, _ := r.Pod("default", "web")
-				if p.Annotations[statusKey] != c.want {
-					t.Errorf("the cache has %q", p.Annotations[statusKey])
-				}
+				assert.Equal(t, c.want, p.Annotations[statusKey])
 			}
 		})
 	}

@@ -65,9 +65,8 @@ func TestPatch(t *testing.T) {
 			s := kubetest.New(t)
 			s.Apply(pod)
 			code, body := send(t, s, http.MethodPatch, c.path, c.patch)
-			if code != c.code || !strings.Contains(body, c.want) {
-				t.Errorf("answer %d %s; want %d with %s", code, body, c.code, c.want)
-			}
+			assert.Equal(t, c.code, code)
+			assert.Contains(t, body, c.want)
 			_, now := send(t, s, http.MethodGet, web, "")
 			if code == 200 {
 				assert.Contains(t, now, c.want)
@@ -76,9 +75,9 @@ func TestPatch(t *testing.T) {
 				assert.Contains(t, now, `"a":"x"`)
 				assert.NotContains(t, now, `"b"`)
 			}
-			if n := s.Count("patch", ""); n != 1 || s.Count("", "pods") != 2 {
-				t.Errorf("%d patches, %d requests", n, s.Count("", "pods"))
-			}
+			n := s.Count("patch", "")
+			assert.Equal(t, 1, n)
+			assert.Equal(t, 2, s.Count("", "pods"))
 		})
 	}
 }

@@ -63,10 +63,8 @@ func TestPublishWritesAtOnceWhenWoken(t *testing.T) {
 
 func TestInspectCNI(t *testing.T) {
 	dir := t.TempDir()
-	if err := errors.Join(os.WriteFile(dir+"/bridge", nil, 0o755), os.WriteFile(dir+"/00-multus.conf", nil, 0o644),
-		os.Symlink("not-mounted", dir+"/macvlan"), os.Mkdir(dir+"/00-a.conf", 0o755)); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, errors.Join(os.WriteFile(dir+"/bridge", nil, 0o755), os.WriteFile(dir+"/00-multus.conf", nil, 0o644),
+		os.Symlink("not-mounted", dir+"/macvlan"), os.Mkdir(dir+"/00-a.conf", 0o755)))
 	var r Report
 	r.InspectCNI(dir, dir+"/00-weft.conflist")
 	assert.Equal(t, []string{"bridge", "macvlan"}, r.Plugins)
@@ -74,7 +72,7 @@ func TestInspectCNI(t *testing.T) {
 	require.Len(t, r.Problems, 1)
 	assert.Contains(t, r.Problems[0], "00-multus.conf")
 	r = Report{}
-	if r.InspectCNI(dir+":"+dir+"/none", dir+"/00-b.conflist"); r.Lacks("vlan") || len(r.Problems) > 0 {
-		t.Errorf("report with an unreadable directory = %+v", r)
-	}
+	r.InspectCNI(dir+":"+dir+"/none", dir+"/00-b.conflist")
+	assert.False(t, r.Lacks("vlan"), "report with an unreadable directory = %+v", r)
+	assert.Empty(t, r.Problems)
 }

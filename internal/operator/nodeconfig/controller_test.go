@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/util/workqueue"
 
@@ -108,13 +109,12 @@ func TestStatus(t *testing.T) {
 		for _, cond := range s.Conditions {
 			got = append(got, strings.TrimSpace(strings.Join([]string{cond.Type, string(cond.Status), cond.Reason, cond.Message}, " ")))
 		}
-		if d := cmp.Diff(tc.want, got); d != "" || len(s.Nodes) != tc.nodes || int(s.NodeCount) != len(tc.in.Nodes) || s.ObservedGeneration != 7 {
-			t.Errorf("%s: %d of %d nodes, conditions (-want +got):\n%s", tc.name, len(s.Nodes), s.NodeCount, d)
-		}
+		assert.Empty(t, cmp.Diff(tc.want, got), tc.name)
+		assert.Len(t, s.Nodes, tc.nodes, tc.name)
+		assert.Equal(t, len(tc.in.Nodes), int(s.NodeCount), tc.name)
+		assert.EqualValues(t, 7, s.ObservedGeneration, tc.name)
 		again := c.DeepCopy()
 		again.Status = s
-		if d := cmp.Diff(s, statusOf(tc.in, again)); d != "" {
-			t.Errorf("%s: status changed on recomputation (-before +now):\n%s", tc.name, d)
-		}
+		assert.Empty(t, cmp.Diff(s, statusOf(tc.in, again)), "%s: the status changed on recomputation", tc.name)
 	}
 }

@@ -215,21 +215,17 @@ func TestObserve(t *testing.T) {
 		differ, _, all := r.Counts()
 		return differ == 3 && all == 3
 	})
-	if n := f.writes() + f.events.count("\n"); n != 0 {
-		t.Errorf("%d writes and events", n)
-	}
+	assert.Zero(t, f.writes()+f.events.count("\n"), "writes and events")
 	for _, vm := range r.VMIs() {
 		require.Len(t, vm.Interfaces, 1)
 		assert.Equal(t, "eth0", vm.Interfaces[0].InterfaceName)
 		assert.NotEmpty(t, vm.Differs)
 		assert.Empty(t, vm.Fault)
 	}
-	if _, err := r.Record(t.Context(), "ns", "vm1"); err != nil {
-		t.Error(err)
-	}
-	if _, err := r.Record(t.Context(), "ns", "none"); err == nil {
-		t.Error("Record succeeded for an unknown VMI")
-	}
+	_, err := r.Record(t.Context(), "ns", "vm1")
+	assert.NoError(t, err)
+	_, err = r.Record(t.Context(), "ns", "none")
+	assert.Error(t, err, "Record succeeded for an unknown VMI")
 }
 
 func TestAnAddressInKubeVirtsStatusCausesAPoll(t *testing.T) {

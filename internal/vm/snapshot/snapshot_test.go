@@ -80,8 +80,6 @@ func TestReportIsBounded(t *testing.T) {
 		assert.LessOrEqual(t, len(s.Warnings), maxMessages+1, "%d NICs", nics)
 		assert.GreaterOrEqual(t, len(s.Interfaces), 12, "%d NICs", nics)
 		assert.LessOrEqual(t, len(s.Interfaces), maxInterfaces, "%d NICs", nics)
-		if last := s.Warnings[len(s.Warnings)-1]; !strings.Contains(last.Text, "report was truncated") {
-			t.Errorf("%d NICs: the last warning is %v", nics, last)
-		}
+		assert.Contains(t, s.Warnings[len(s.Warnings)-1].Text, "report was truncated", "%d NICs", nics)
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/vm/libvirttest"
 	"github.com/weftnet/weft/vmistatus"
@@ -206,26 +207,17 @@ func TestConversation(t *testing.T) {
 func TestRead(t *testing.T) {
 	f := libvirttest.New("ns_vm")
 	c, err := Dial(t.Context(), f.Dial(), "qemu:///system", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer c.Close()
 	d, err := c.Find(t.Context(), "ns_vm")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := c.Find(t.Context(), "other"); err == nil {
-		t.Error("Find succeeded for an unknown domain")
-	}
+	require.NoError(t, err)
+	_, err = c.Find(t.Context(), "other")
+	assert.Error(t, err, "Find succeeded for an unknown domain")
 
 	s, err := c.Read(t.Context(), d, Snapshot{}, time.Unix(1, 0))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	want := []vmistatus.GuestInterface{{Name: "eth0", MAC: "02:00:00:00:00:01", IPs: []string{"10.0.0.5"}}}
-	if diff := cmp.Diff(want, s.Domain.Guest); diff != "" {
-		t.Errorf("the guest's interfaces (-want +got):\n%s", diff)
-	}
+	assert.Equal(t, want, s.Domain.Guest, "the guest's interfaces")
 	assert.Equal(t, vmistatus.AgentConnected, s.Domain.Agent)
 	assert.Equal(t, Running, s.State)
 	assert.WithinDuration(t, time.Unix(1, 0), s.GuestAt, 0)
@@ -233,25 +225,28 @@ func TestRead(t *testing.T) {
 	// A failed source reports its error and keeps its previous data.
 	f.Set(func() { f.XML = "<domain>" })
 	broken, err := c.Read(t.Context(), d, s, time.Unix(2, 0))
-	if err != nil || broken.Domain.Err == nil || len(broken.Domain.Guest) != 1 {
-		t.Errorf("%+v, %v: want the XML's error and the guest's data", broken, err)
-	}
+	require.NoError(t, err)
+	require.Error(t, broken.Domain.Err)
+	assert.Len(t, broken.Domain.Guest, 1)
 
 	f.Set(func() {
 		f.XML = libvirttest.XML("ns_vm", "connected")
 		f.Guest = func(bool) ([]byte, uint32) { return libvirttest.Failure(86, "agent not responding"), statusError }
 	})
 	mute, err := c.Read(t.Context(), d, s, time.Unix(3, 0))
-	if err != nil || mute.Domain.GuestErr == nil || mute.Domain.Agent != vmistatus.AgentSilent || len(mute.Domain.Guest) != 1 || !mute.GuestAt.Equal(time.Unix(1, 0)) {
-		t.Errorf("%+v, %v: want the agent's error and its last answer", mute, err)
-	}
+	require.NoError(t, err)
+	require.Error(t, mute.Domain.GuestErr)
+	assert.Equal(t, vmistatus.AgentSilent, mute.Domain.Agent)
+	assert.Len(t, mute.Domain.Guest, 1)
+	assert.WithinDuration(t, time.Unix(1, 0), mute.GuestAt, 0)
 
 	f.Set(func() { f.State = 3 })
 	before := f.AgentCalls()
 	paused, err := c.Read(t.Context(), d, s, time.Unix(4, 0))
-	if err != nil || paused.State != Paused || paused.Domain.Agent != vmistatus.AgentSilent || f.AgentCalls() != before {
-		t.Errorf("%+v, %v: want stale guest data and no guest agent call while paused", paused, err)
-	}
+	require.NoError(t, err)
+	assert.Equal(t, Paused, paused.State)
+	assert.Equal(t, vmistatus.AgentSilent, paused.Domain.Agent)
+	assert.Equal(t, before, f.AgentCalls(), "a paused guest's agent must not be called")
 }
 
 // Guest falls back to the raw command after a libvirt error, but not after a guest agent error.
@@ -318,29 +313,26 @@ func TestAnswerTooLarge(t *testing.T) {
 			f.RawReply = c.itself
 			events := make(chan struct{}, 1)
 			conn, err := Dial(t.Context(), f.Dial(), "qemu:///system", func() { events <- struct{}{} })
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			defer conn.Close()
 			d, err := conn.Find(t.Context(), "ns_vm")
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			s, err := conn.Read(t.Context(), d, Snapshot{}, time.Unix(1, 0))
 			want := "is larger than"
 			if c.asked > 1 {
 				want = "no such call" // the first error is reported
 			}
-			if err != nil || s.Domain.GuestErr == nil || !strings.Contains(s.Domain.GuestErr.Error(), want) || f.AgentCalls() != c.asked {
-				t.Fatalf("%+v, %v with %d calls, want %q with %d", s.Domain, err, f.AgentCalls(), want, c.asked)
-			}
+			require.NoError(t, err)
+			require.ErrorContains(t, s.Domain.GuestErr, want)
+			require.Equal(t, c.asked, f.AgentCalls())
 			conn.Idle()
 			f.SendEvent()
 			<-events
 			f.Set(func() { f.Addresses("10.0.0.7") })
-			if s, err = conn.Read(t.Context(), d, s, time.Unix(2, 0)); err != nil || len(s.Domain.Guest) != 1 || s.Domain.GuestErr != nil {
-				t.Errorf("%+v, %v: want the next answer, on the same connection", s.Domain, err)
-			}
+			s, err = conn.Read(t.Context(), d, s, time.Unix(2, 0))
+			require.NoError(t, err, "the next answer on the same connection")
+			assert.Len(t, s.Domain.Guest, 1, "the next answer on the same connection")
+			assert.NoError(t, s.Domain.GuestErr, "the next answer on the same connection")
 		})
 	}
 }

@@ -12,6 +12,9 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 )
 
 const podUID = "0f3a2b1c-1111-2222-3333-444455556666"
@@ -126,8 +129,10 @@ func TestLauncher(t *testing.T) {
 			if conn != nil {
 				conn.Close()
 			}
-			if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
-				t.Errorf("%v, want %q", err, c.want)
+			if c.want == "" {
+				require.NoError(t, err)
+			} else {
+				assert.ErrorContains(t, err, c.want)
 			}
 		})
 	}

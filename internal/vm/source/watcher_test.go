@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/vm/libvirttest"
 	"github.com/weftnet/weft/vmistatus"
@@ -103,35 +104,29 @@ func TestGuestDataExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := libvirttest.New("ns_vm")
 		_, latest := startWatcher(t, f)
-		if s := latest(); s.Domain == nil || s.Domain.Agent != vmistatus.AgentConnected {
-			t.Fatalf("%+v, want an agent", s)
-		}
+		s := latest()
+		require.NotNil(t, s.Domain)
+		require.Equal(t, vmistatus.AgentConnected, s.Domain.Agent)
 
 		// The guest agent disconnects: its data becomes stale, then is dropped.
 		f.Set(func() { f.XML = libvirttest.XML("ns_vm", "disconnected") })
 		f.SendEvent()
 		time.Sleep(2 * debounce)
-		if s := latest(); s.Domain.Agent != vmistatus.AgentSilent {
-			t.Errorf("agent just gone: %v", s.Domain.Agent)
-		}
+		assert.Equal(t, vmistatus.AgentSilent, latest().Domain.Agent, "agent just gone")
 		time.Sleep(defaultGrace)
-		if s := latest(); s.Domain.Agent != vmistatus.AgentDisconnected {
-			t.Errorf("agent gone for long: %v", s.Domain.Agent)
-		}
+		assert.Equal(t, vmistatus.AgentDisconnected, latest().Domain.Agent, "agent gone for long")
 
 		// It reconnects.
 		f.Set(func() { f.XML = libvirttest.XML("ns_vm", "connected") })
 		f.SendEvent()
 		time.Sleep(2 * debounce)
-		if s := latest(); s.Domain.Agent != vmistatus.AgentConnected {
-			t.Errorf("agent back: %v", s.Domain.Agent)
-		}
+		assert.Equal(t, vmistatus.AgentConnected, latest().Domain.Agent, "agent back")
 
 		// A paused VM keeps its guest data indefinitely.
 		f.Set(func() { f.State = 3 })
 		f.SendEvent()
 		time.Sleep(time.Hour)
-		s := latest()
+		s = latest()
 		assert.Equal(t, Paused, s.State, "while paused")
 		assert.Equal(t, vmistatus.AgentSilent, s.Domain.Agent, "while paused")
 		assert.LessOrEqual(t, time.Since(s.At), defaultSlow, "while paused")
@@ -150,15 +145,14 @@ func TestGuestDataExpires(t *testing.T) {
 		assert.Len(t, s.Domain.Guest, 1, "just after libvirt ended")
 
 		time.Sleep(defaultGrace + time.Second)
-		if s := latest(); s.Domain.Agent != vmistatus.AgentDisconnected {
-			t.Errorf("libvirt gone for long: %v", s.Domain.Agent)
-		}
+		assert.Equal(t, vmistatus.AgentDisconnected, latest().Domain.Agent, "libvirt gone for long")
 
 		f.Set(func() { f.Silent, f.State = false, 1 })
 		time.Sleep(lastRetry)
-		if s := latest(); s.Err != nil || s.Domain.Err != nil || s.Domain.Agent != vmistatus.AgentConnected {
-			t.Errorf("libvirt back: %+v", s)
-		}
+		s = latest()
+		require.NoError(t, s.Err, "libvirt back")
+		require.NoError(t, s.Domain.Err, "libvirt back")
+		assert.Equal(t, vmistatus.AgentConnected, s.Domain.Agent, "libvirt back")
 	})
 }
 
@@ -221,32 +215,32 @@ func TestHungAgent(t *testing.T) {
 				f.Mute = first
 				_, latest := startWatcher(t, f)
 				s := latest()
-				if s.Domain == nil || len(s.Domain.Interfaces) != 1 {
-					t.Fatalf("%+v, want the domain", s)
-				}
+				require.NotNil(t, s.Domain)
+				require.Len(t, s.Domain.Interfaces, 1)
 				f.Set(func() { f.Mute = true })
 				linkDown(f)
 				time.Sleep(defaultAgent + 2*debounce)
 				s = latest()
-				if s.Err != nil || s.Domain.Err != nil || s.Domain.GuestErr == nil || s.Domain.Agent != vmistatus.AgentSilent || (len(s.Domain.Guest) == 0) != first {
-					t.Errorf("%+v %+v: want libvirt's data unchanged, and the agent's error and its last answer", s, s.Domain)
-				}
-				if s.Domain.Interfaces[0].LinkState != "down" {
-					t.Errorf("%+v, want the change of the domain", s.Domain.Interfaces)
-				}
+				require.NoError(t, s.Err)
+				require.NoError(t, s.Domain.Err)
+				require.Error(t, s.Domain.GuestErr)
+				assert.Equal(t, vmistatus.AgentSilent, s.Domain.Agent)
+				assert.Equal(t, first, len(s.Domain.Guest) == 0)
+				assert.Equal(t, "down", s.Domain.Interfaces[0].LinkState)
 				before := f.AgentCalls()
 				time.Sleep(10 * time.Minute)
-				if s = latest(); s.Err != nil || s.Domain.Err != nil || s.Domain.Agent != vmistatus.AgentDisconnected || s.At.Before(time.Now().Add(-defaultSlow-defaultLimit)) {
-					t.Errorf("%+v %+v: want a current domain and dropped guest data", s, s.Domain)
-				}
-				if n := f.AgentCalls() - before; n > 15 {
-					t.Errorf("the agent was called %d times in ten minutes", n)
-				}
+				s = latest()
+				require.NoError(t, s.Err)
+				require.NoError(t, s.Domain.Err)
+				assert.Equal(t, vmistatus.AgentDisconnected, s.Domain.Agent)
+				assert.False(t, s.At.Before(time.Now().Add(-defaultSlow-defaultLimit)), "the domain was last read at %v", s.At)
+				assert.LessOrEqual(t, f.AgentCalls()-before, 15, "calls of the agent in ten minutes")
 				f.Set(func() { f.Mute = false })
 				time.Sleep(defaultSlow + defaultAgent + lastRetry)
-				if s = latest(); s.Domain.Agent != vmistatus.AgentConnected || s.Domain.GuestErr != nil || len(s.Domain.Guest) != 1 {
-					t.Errorf("%+v, want the agent's answer", s.Domain)
-				}
+				s = latest()
+				assert.Equal(t, vmistatus.AgentConnected, s.Domain.Agent)
+				require.NoError(t, s.Domain.GuestErr)
+				assert.Len(t, s.Domain.Guest, 1)
 			})
 		})
 	}
@@ -389,24 +383,22 @@ func TestUnreadableAnswer(t *testing.T) {
 				f := libvirttest.New("ns_vm")
 				f.Guest = func(bool) ([]byte, uint32) { return c.answer, statusOK }
 				_, latest := startWatcher(t, f)
-				if s := latest(); s.Err != nil || s.Domain == nil || s.Domain.GuestErr == nil || !strings.Contains(s.Domain.GuestErr.Error(), c.want) {
-					t.Fatalf("%+v %+v, want only a guest agent error", s, s.Domain)
-				}
+				s := latest()
+				require.NoError(t, s.Err)
+				require.NotNil(t, s.Domain)
+				require.ErrorContains(t, s.Domain.GuestErr, c.want)
 				time.Sleep(2 * defaultGrace)
 				before := f.AgentCalls()
 				connections := f.Dialed()
 				time.Sleep(10 * time.Minute)
-				if n := f.AgentCalls() - before; n < c.least || n > 15 {
-					t.Errorf("the agent was called %d times in ten minutes", n)
-				}
-				if n := f.Dialed() - connections; (n == 0) != c.stays {
-					t.Errorf("connected %d times more", n)
-				}
+				n := f.AgentCalls() - before
+				assert.GreaterOrEqual(t, n, c.least, "calls of the agent in ten minutes")
+				assert.LessOrEqual(t, n, 15, "calls of the agent in ten minutes")
+				n = f.Dialed() - connections
+				assert.Equal(t, c.stays, n == 0, "connected %d times more", n)
 				linkDown(f)
 				time.Sleep(2 * debounce)
-				if s := latest(); s.Domain.Interfaces[0].LinkState != "down" {
-					t.Errorf("%+v, want the link down", s.Domain.Interfaces)
-				}
+				assert.Equal(t, "down", latest().Domain.Interfaces[0].LinkState)
 			})
 		})
 	}
@@ -510,14 +502,16 @@ func TestFrozenGuest(t *testing.T) {
 		latest()
 		w.SetFrozen(true)
 		time.Sleep(time.Hour)
-		if s := latest(); s.State != Paused || s.Domain.Agent != vmistatus.AgentSilent || !s.hasAddress() || f.AgentCalls() != 1 {
-			t.Errorf("frozen: %+v after %d calls, want the first reply", s.Domain, f.AgentCalls())
-		}
+		s := latest()
+		assert.Equal(t, Paused, s.State, "frozen")
+		assert.Equal(t, vmistatus.AgentSilent, s.Domain.Agent, "frozen")
+		assert.True(t, s.hasAddress(), "frozen")
+		assert.Equal(t, 1, f.AgentCalls(), "frozen")
 		w.SetFrozen(false)
 		time.Sleep(2 * debounce)
-		if s := latest(); s.State != Running || s.Domain.Agent != vmistatus.AgentConnected {
-			t.Errorf("thawed: %+v", s.Domain)
-		}
+		s = latest()
+		assert.Equal(t, Running, s.State, "thawed")
+		assert.Equal(t, vmistatus.AgentConnected, s.Domain.Agent, "thawed")
 	})
 }
 

@@ -100,9 +100,7 @@ func pciOf(device string) string {
 func wantExampleAttributes(t *testing.T, n *draNode) {
 	t.Helper()
 	all := n.slices()
-	if len(all) != 1 {
-		t.Fatalf("%d slices", len(all))
-	}
+	require.Len(t, all, 1)
 
 	spec := all[0].Spec
 	assert.Equal(t, draDriver, spec.Driver)
@@ -110,9 +108,10 @@ func wantExampleAttributes(t *testing.T, n *draNode) {
 	assert.EqualValues(t, 1, spec.Pool.ResourceSliceCount)
 	require.NotNil(t, spec.NodeName)
 	assert.Equal(t, n.name, *spec.NodeName)
-	if owners := all[0].OwnerReferences; len(owners) != 1 || owners[0].Kind != "Node" || owners[0].Name != n.name {
-		t.Errorf("owners %+v", owners)
-	}
+	owners := all[0].OwnerReferences
+	require.Len(t, owners, 1)
+	assert.Equal(t, "Node", owners[0].Kind)
+	assert.Equal(t, n.name, owners[0].Name)
 
 	text := func(s string) resourceapi.DeviceAttribute { return resourceapi.DeviceAttribute{StringValue: &s} }
 	want := map[resourceapi.QualifiedName]resourceapi.DeviceAttribute{
@@ -124,9 +123,7 @@ func wantExampleAttributes(t *testing.T, n *draNode) {
 	}
 	for _, d := range spec.Devices {
 		if d.Name == "0000-03-10-0" {
-			if diff := cmp.Diff(want, d.Attributes); diff != "" {
-				t.Errorf("attributes (-want +got):\n%s", diff)
-			}
+			assert.Equal(t, want, d.Attributes, "attributes")
 		}
 	}
 }

@@ -19,6 +19,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 )
 
@@ -169,14 +171,16 @@ func TestOnlyAnIdleHostIsPublished(t *testing.T) {
 		dir := t.TempDir()
 		measured := false
 		o, err := parseFlags(append([]string{"-docs", dir, "-parts=single"}, c.flags...))
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		err = (&bench{options: o, busy: using(c.cores...)}).measure(t.Context(), "host",
 			[]part{{"single", func(*bench, context.Context) error { measured = true; return nil }}})
 		page, _ := os.ReadFile(filepath.Join(dir, "performance.md"))
-		if published := strings.Contains(string(page), "0.05 cores"); measured != c.measured || (err == nil) != c.measured || published != c.published || !published && page != nil {
-			t.Errorf("%s: measured %t, error %v, page %.200q; want %+v", name, measured, err, page, c)
+		published := strings.Contains(string(page), "0.05 cores")
+		assert.Equal(t, c.measured, measured, name)
+		assert.Equal(t, c.measured, err == nil, name)
+		assert.Equal(t, c.published, published, name)
+		if !published {
+			assert.Nil(t, page, name)
 		}
 	}
 }

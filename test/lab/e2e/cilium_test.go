@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/weftnet/weft/test/lab"
@@ -46,9 +48,10 @@ func TestCilium(t *testing.T) {
 	web := r.running("outside", "plain", "web")
 	r.step("the pods run")
 	status := r.status(web)
-	if len(status) != 2 || status[0].Name != "cilium" || !status[0].Default || len(status[1].IPs) != 1 {
-		t.Fatalf("network-status is %+v, want cilium as the default and one address on nic", status)
-	}
+	require.Len(t, status, 2)
+	require.Equal(t, "cilium", status[0].Name)
+	require.True(t, status[0].Default)
+	require.Len(t, status[1].IPs, 1)
 	has(t, r.exec("web", "ip", "-o", "address", "show", "dev", "eth0"), " "+status[0].IPs[0]+"/32")
 	primary, secondary := web.Status.PodIP+":8080", status[1].IPs[0]+":8080"
 	r.fetches("outside", primary, "web")
@@ -59,9 +62,8 @@ func TestCilium(t *testing.T) {
 	own := r.get("plain").Status.PodIP
 	foreign := strings.Replace(m.machine.Subnet, "0/24", "255", 1)
 	r.exec("plain", "ip", "address", "add", foreign+"/32", "dev", "eth0")
-	if !r.pingArrives("plain", own, "outside") || r.pingArrives("plain", foreign, "outside") {
-		t.Errorf("want Cilium to pass a packet from the pod's address %s, and to drop one from %s", own, foreign)
-	}
+	assert.True(t, r.pingArrives("plain", own, "outside"), "Cilium must pass a packet from the pod's address %s", own)
+	assert.False(t, r.pingArrives("plain", foreign, "outside"), "Cilium must drop a packet from %s", foreign)
 
 	lab.Apply(t, denyIngress, "--namespace="+r.ns)
 	r.wait("Cilium to enforce the policy", func() error {

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/yaml"
 
@@ -124,10 +126,10 @@ vmi: %s
 domainXML: <domain><devices><hostdev type='pci'><alias name='ua-dra-hostdevice-fast'/></hostdev></devices></domain>
 guestAgent: [{name: eth1, hardware-address: %q, ip-addresses: [{ip-address: 192.168.100.20}]}]
 `, vmi, mac))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got := b.Replay(false); len(got.Warnings) > 0 || len(got.Interfaces) != 1 || got.Interfaces[0].InterfaceName != "eth1" || got.Interfaces[0].IP != "192.168.100.20" {
-		t.Errorf("with the MAC %s, got %+v, want the guest's eth1 with its address", mac, got)
-	}
+	require.NoError(t, err)
+	got := b.Replay(false)
+	assert.Empty(t, got.Warnings, "with the MAC %s", mac)
+	require.Len(t, got.Interfaces, 1, "with the MAC %s", mac)
+	assert.Equal(t, "eth1", got.Interfaces[0].InterfaceName, "with the MAC %s", mac)
+	assert.Equal(t, "192.168.100.20", got.Interfaces[0].IP, "with the MAC %s", mac)
 }

@@ -339,9 +339,10 @@ func (r *rig) checkGet(weft string, pod *corev1.Pod) {
 			NetworkStatus struct{ State string }
 		}
 	}
-	if code := r.weft(&pods, weft, "get", "pods", "--namespace="+r.ns); code != 0 || len(pods.Pods) != 1 || len(pods.Pods[0].Sandboxes) != 1 {
-		r.t.Fatalf("weft get pods: exit code %d, %+v", code, pods)
-	}
+	code := r.weft(&pods, weft, "get", "pods", "--namespace="+r.ns)
+	require.Zero(r.t, code, "weft get pods")
+	require.Len(r.t, pods.Pods, 1, "weft get pods")
+	require.Len(r.t, pods.Pods[0].Sandboxes, 1, "weft get pods")
 	got := pods.Pods[0]
 	assert.Equal(r.t, pod.Name, got.Name)
 	assert.Equal(r.t, string(pod.UID), got.UID)
@@ -350,14 +351,12 @@ func (r *rig) checkGet(weft string, pod *corev1.Pod) {
 	assert.Equal(r.t, r.containers()[pod.Name], got.Sandboxes[0].ContainerID)
 
 	links := r.links(pod)
-	if len(got.Sandboxes[0].Attachments) != len(links) {
-		r.t.Errorf("weft get pods shows %d attachments, the kernel has %d", len(got.Sandboxes[0].Attachments), len(links))
-	}
+	assert.Len(r.t, got.Sandboxes[0].Attachments, len(links))
 	for _, a := range got.Sandboxes[0].Attachments {
 		l := links[a.Interface]
-		if d := cmp.Diff(l.global(), a.Addresses); d != "" || a.MAC != l.MAC || a.Phase != "done" {
-			r.t.Errorf("weft get pods: %+v; the kernel has %+v", a, l)
-		}
+		assert.Empty(r.t, cmp.Diff(l.global(), a.Addresses), "weft get pods: %+v", a)
+		assert.Equal(r.t, l.MAC, a.MAC, "weft get pods: %+v", a)
+		assert.Equal(r.t, "done", a.Phase, "weft get pods: %+v", a)
 	}
 
 	var node struct {
@@ -371,7 +370,7 @@ func (r *rig) checkGet(weft string, pod *corev1.Pod) {
 			Counts struct{ Records, HalfDone, Dead, Quarantined, PendingStatus int }
 		}
 	}
-	code := r.weft(&node, weft, "get", "node")
+	code = r.weft(&node, weft, "get", "node")
 	s := node.State
 	assert.Zero(r.t, code)
 	assert.Equal(r.t, r.node.Name, s.Name)
@@ -388,13 +387,10 @@ func (r *rig) checkGet(weft string, pod *corev1.Pod) {
 	}
 	r.weft(&networks, weft, "get", "networks", "--namespace="+r.ns)
 	for _, n := range networks.Networks {
-		if n.Pods != 1 || n.Problem != "" {
-			r.t.Errorf("weft get networks: %+v", n)
-		}
+		assert.Equal(r.t, 1, n.Pods, "weft get networks: %+v", n)
+		assert.Empty(r.t, n.Problem, "weft get networks: %+v", n)
 	}
-	if len(networks.Networks) != 2 {
-		r.t.Errorf("weft get networks: %+v", networks)
-	}
+	assert.Len(r.t, networks.Networks, 2, "weft get networks")
 }
 
 func (r *rig) checkExplain(weft string) {
@@ -435,22 +431,19 @@ func (r *rig) checkDoctor(weft string) {
 
 	code := r.weft(&healthy, weft, "doctor")
 	for _, c := range healthy.Checks {
-		if c.Result == "fault" || c.Result == "warn" {
-			r.t.Errorf("weft doctor on a healthy node: %+v", c)
-		}
+		assert.NotEqual(r.t, "fault", c.Result, "weft doctor on a healthy node: %+v", c)
+		assert.NotEqual(r.t, "warn", c.Result, "weft doctor on a healthy node: %+v", c)
 	}
-	if code != 0 || len(healthy.Checks) < 10 {
-		r.t.Errorf("weft doctor on a healthy node: exit code %d, %d checks", code, len(healthy.Checks))
-	}
+	assert.Zero(r.t, code, "weft doctor on a healthy node")
+	assert.GreaterOrEqual(r.t, len(healthy.Checks), 10, "weft doctor on a healthy node")
 
 	for _, args := range [][]string{{"mv", "/opt/cni/bin/macvlan", "/tmp/"}, nil, {"mv", "/tmp/macvlan", "/opt/cni/bin/"}} {
 		if args == nil {
 			code = r.weft(&broken, weft, "doctor")
 			continue
 		}
-		if _, err := r.node.Exec(r.ctx(), args...); err != nil {
-			r.t.Fatal(err)
-		}
+		_, err := r.node.Exec(r.ctx(), args...)
+		require.NoError(r.t, err)
 	}
 	var faults []string
 	for _, c := range broken.Checks {

@@ -131,12 +131,8 @@ func TestNothingBeforeAllow(t *testing.T) {
 	n.want(n.pass(time.Second), "10-a.conflist", confA, nil)
 	info, err := os.Stat(n.at("00-weft.conflist"))
 	n.must(err)
-	if info.Mode() != 0o600 {
-		t.Errorf("mode %v", info.Mode())
-	}
-	if !strings.Contains(n.log.String(), "published the CNI configuration") {
-		t.Errorf("log:\n%s", &n.log)
-	}
+	assert.EqualValues(t, 0o600, info.Mode())
+	assert.Contains(t, n.log.String(), "published the CNI configuration")
 }
 
 // The last valid primary stays in use while its file is incomplete, invalid or missing.
@@ -314,9 +310,7 @@ func TestOwnOutput(t *testing.T) {
 	assert.True(t, st.Published, "st.Published")
 	assert.NoError(t, st.PrimaryErr)
 	assert.ErrorContains(t, st.Err, "00-multus.conf")
-	if p := n.own(); string(p.Primary) != confA {
-		t.Errorf("primary %q", p.Primary)
-	}
+	assert.Equal(t, confA, string(n.own().Primary))
 }
 
 // Equal bytes are not written.

@@ -74,23 +74,17 @@ func TestRenderKeys(t *testing.T) {
 	}
 
 	b, err := conflist.Render(o, []byte(` {"type":"ptp","name":"p","capabilities":{"mac":true}} `))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	// Parse it as a runtime does.
 	list, err := libcni.ConfListFromBytes(b)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	assert.Equal(t, "p", list.Name)
 	assert.Equal(t, "1.1.0", list.CNIVersion)
 	require.Len(t, list.Plugins, 1)
 	assert.True(t, list.Plugins[0].Network.Capabilities["mac"], `list.Plugins[0].Network.Capabilities["mac"]`)
 
 	var got map[string]any
-	if err := json.Unmarshal(list.Plugins[0].Bytes, &got); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, json.Unmarshal(list.Plugins[0].Bytes, &got))
 	want := map[string]any{
 		"type": "weft-cni", "agentSocket": "/run/weft/agent.sock", "stateDir": "/state", "binDir": "/bin/cni",
 		"capabilities":    map[string]any{"mac": true, "io.kubernetes.cri.pod-annotations": true},
@@ -98,9 +92,7 @@ func TestRenderKeys(t *testing.T) {
 		"namespaceIsolation": true, "confDir": "/nads", "logOptions": map[string]any{"maxAge": 1.0}, "strict": nil, "timeout": "30s",
 		"delegates": []any{map[string]any{"type": "ptp", "name": "p", "capabilities": map[string]any{"mac": true}}},
 	}
-	if diff := cmp.Diff(want, got); diff != "" {
-		t.Errorf("plugin conf (-want +got):\n%s", diff)
-	}
+	assert.Equal(t, want, got, "plugin conf")
 }
 
 func TestRenderRefuses(t *testing.T) {

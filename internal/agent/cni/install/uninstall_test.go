@@ -250,9 +250,7 @@ func TestUninstallForceFails(t *testing.T) {
 	assert.ErrorContains(t, err, "default/pod-a")
 	assert.ErrorContains(t, err, "address is stuck")
 	h.untouched(before)
-	if err := h.uninstall(false); err == nil {
-		t.Error("uninstalled with a record left")
-	}
+	assert.Error(t, h.uninstall(false), "uninstalled with a record left")
 }
 
 // A corrupt record is detached using its key and the conflist, and then quarantined.

@@ -10,6 +10,9 @@ import (
 	"os"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/host/journal"
@@ -74,14 +77,15 @@ func TestCheck(t *testing.T) {
 func TestStaticAddressGetsTokenFromItsRecord(t *testing.T) {
 	r := newRecords(t)
 	uses, err := r.InUse()
-	if err != nil || len(uses) != 1 || !uses[0].Unleased || uses[0].Result.Addresses[0].Address.String() != "10.9.0.5/16" {
-		t.Fatalf("got %+v, %v; want 10.9.0.5/16 without a lease", uses, err)
-	}
+	require.NoError(t, err)
+	require.Len(t, uses, 1)
+	require.True(t, uses[0].Unleased)
+	require.Equal(t, "10.9.0.5/16", uses[0].Result.Addresses[0].Address.String())
 	holder := lease.Holder{Record: uses[0].Record, Token: uses[0].Request.Tokens[0]}
 	addr := uses[0].Result.Addresses[0].Address.Addr()
 	for boot, want := range map[string]ipam.TokenState{r.Boot: ipam.TokenLive, "next": ipam.TokenAbsent} {
-		if got, err := (Records{StateDir: r.StateDir, Boot: boot}).Check(holder, addr); got != want || err != nil {
-			t.Errorf("in boot %q: got %v, %v; want %v", boot, got, err, want)
-		}
+		got, err := (Records{StateDir: r.StateDir, Boot: boot}).Check(holder, addr)
+		assert.Equal(t, want, got, "in boot %q", boot)
+		assert.NoError(t, err, "in boot %q", boot)
 	}
 }

@@ -213,41 +213,34 @@ func TestRealAdd(t *testing.T) {
 	n.write("devinfo/dp/ex.com-vf-vf1-device.json", `{"type":"pci","version":"1.1.0","pci":{"pci-address":"0000:00:01.1"}}`)
 	n.set("a", func(p *pod) { *p = pod{uid: "uid-a", annotation: "[" + foreignText + "]"} })
 
-	if out, ok := n.run("ADD", "a", asks); !ok {
-		t.Fatal(out)
-	}
+	out, ok := n.run("ADD", "a", asks)
+	require.True(t, ok, out)
 	annotation := n.annotation("a")
-	if n.written() != 1 {
-		t.Errorf("%d writes", n.written())
-	}
-	if d := cmp.Diff([]any{
+	assert.Equal(t, 1, n.written(), "writes")
+	assert.Equal(t, []any{
 		map[string]any{"name": "defnet", "interface": "eth0", "ips": []any{"10.0.0.2"}, "mac": "02:00:00:00:00:01", "default": true},
 		map[string]any{
 			"name": "default/neta", "interface": "net1", "ips": []any{"10.1.0.2"}, "mac": "02:00:00:00:00:01",
 			"device-info": map[string]any{"type": "pci", "version": "1.1.0", "pci": map[string]any{"pci-address": "0000:00:01.1"}},
 		},
 		foreign,
-	}, parsed(t, annotation)); d != "" {
-		t.Error(d)
-	}
+	}, parsed(t, annotation))
 	// The record and the report agree.
 	status, err := report.StatusOf(n.reports[0].Attachments)
-	if err != nil || len(n.reports) != 1 || !status.In(annotation) {
-		t.Errorf("%d reports, %v", len(n.reports), err)
-	}
+	require.NoError(t, err)
+	assert.Len(t, n.reports, 1)
+	assert.True(t, status.In(annotation), annotation)
 	eventually.True(t, "the record is finished", func() bool { return n.Counts() == recordwatch.Counts{Records: 1, Finished: 1} })
 	eventually.True(t, "nothing waits", func() bool { pending, _ := n.Lag(); return pending == 0 })
 
-	if out, ok := n.run("ADD", "a", asks); !ok { // repeated
-		t.Error(out)
-	}
-	if n.written() != 1 || n.asked != 1 || n.annotation("a") != annotation {
-		t.Errorf("%d writes, %d calls", n.written(), n.asked)
-	}
+	out, ok = n.run("ADD", "a", asks) // repeated
+	assert.True(t, ok, out)
+	assert.Equal(t, 1, n.written())
+	assert.Equal(t, 1, n.asked)
+	assert.Equal(t, annotation, n.annotation("a"))
 
-	if out, ok := n.run("DEL", "a", asks); !ok {
-		t.Error(out)
-	}
+	out, ok = n.run("DEL", "a", asks)
+	assert.True(t, ok, out)
 	eventually.True(t, "the record is gone", func() bool { return n.Counts() == recordwatch.Counts{} })
 
 	var timed []string
@@ -257,12 +250,8 @@ func TestRealAdd(t *testing.T) {
 		timed = append(timed, fmt.Sprintf("%s %s %v", x.Verb, x.Plugin, x.Failed))
 		assert.Positive(t, x.Duration)
 	}
-	if d := cmp.Diff([]string{"ADD pa false", "ADD pb false", "ADD  false", "DEL pb false", "DEL pa false", "DEL  false"}, timed); d != "" {
-		t.Error(d)
-	}
-	if n.written() != 1 {
-		t.Errorf("%d writes", n.written())
-	}
+	assert.Equal(t, []string{"ADD pa false", "ADD pb false", "ADD  false", "DEL pb false", "DEL pa false", "DEL  false"}, timed)
+	assert.Equal(t, 1, n.written(), "writes")
 }
 
 // A pod that weft-cni plans without the agent gets its status asynchronously.
@@ -288,9 +277,9 @@ func TestRealFailure(t *testing.T) {
 	n := newNode(t)
 	n.pod("a")
 	n.write("broken", "")
-	if out, ok := n.run("ADD", "a", asks); ok || !strings.Contains(out, "no more of these") {
-		t.Errorf("ADD answers %s", out)
-	}
+	out, ok := n.run("ADD", "a", asks)
+	assert.False(t, ok)
+	assert.Contains(t, out, "no more of these")
 	eventually.True(t, "the record is gone", func() bool { return n.Counts() == recordwatch.Counts{} })
 	require.Len(t, n.events, 1)
 	assert.Equal(t, planner.ReasonFailed, n.events[0].Reason)
@@ -298,9 +287,7 @@ func TestRealFailure(t *testing.T) {
 	assert.Zero(t, n.asked)
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if !slices.ContainsFunc(n.times, func(x recordwatch.Timing) bool { return x.Verb == "ADD" && x.Plugin == "pb" && x.Failed }) {
-		t.Errorf("timed %+v", n.times)
-	}
+	assert.True(t, slices.ContainsFunc(n.times, func(x recordwatch.Timing) bool { return x.Verb == "ADD" && x.Plugin == "pb" && x.Failed }), "timed %+v", n.times)
 }
 
 // Concurrent ADDs against a slow, throttling API server are each written once.

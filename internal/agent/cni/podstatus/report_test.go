@@ -54,9 +54,8 @@ func TestStatusBeforeStart(t *testing.T) {
 				assert.True(t, retryLater(res, c.err.Error()), name)
 			}
 			assert.Equal(t, c.wait, time.Since(start), name)
-			if synctest.Wait(); len(r.events) > 0 {
-				t.Errorf("%s: events %v without a status", name, r.events)
-			}
+			synctest.Wait()
+			assert.Empty(t, r.events, name)
 		})
 	}
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -498,9 +499,7 @@ func FuzzGiven(f *testing.F) {
 		{Containers: []*podresourcesv1.ContainerResources{{}, {Devices: []*podresourcesv1.ContainerDevices{{DeviceIds: []string{""}}}}}},
 	} {
 		b, err := proto.Marshal(p)
-		if err != nil {
-			f.Fatal(err)
-		}
+		require.NoError(f, err)
 		f.Add(b)
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {

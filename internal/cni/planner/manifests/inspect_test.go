@@ -160,12 +160,8 @@ spec: {template: {metadata: {annotations: {k8s.v1.cni.cncf.io/networks: red}}}}
 		got = append(got, fmt.Sprintf("%s %s %s %d %v", p.Namespace, p.Name, p.Annotations[key], p.Marks["metadata.annotations."+key].Line, p.Limits))
 	}
 	want := []string{"shop deployment.web blue 11 map[ex.com/vf:1]", "default cronjob.night green 18 map[]", "default replicaset.canary red 37 map[]"}
-	if diff := cmp.Diff(want, got); diff != "" {
-		t.Errorf("pods (-want +got):\n%s", diff)
-	}
-	if diff := cmp.Diff([]string{"f.yaml:23 metadata.annotations.a"}, problems); diff != "" {
-		t.Errorf("problems (-want +got):\n%s", diff)
-	}
+	assert.Equal(t, want, got, "pods")
+	assert.Equal(t, []string{"f.yaml:23 metadata.annotations.a"}, problems, "problems")
 
 	set = &manifests.Set{}
 	set.Add("f.yaml", []byte(text))

@@ -468,9 +468,7 @@ func TestDrain(t *testing.T) {
 			} else {
 				assert.Error(t, got.err)
 			}
-			if err := <-stopped; err != nil {
-				t.Error(err)
-			}
+			assert.NoError(t, <-stopped)
 		})
 	}
 }

@@ -78,15 +78,15 @@ func FuzzAnswer(f *testing.F) {
 			require.NotZero(t, e.Code)
 			require.Equal(t, "p", e.Plugin)
 			require.Nil(t, out)
-			if len(e.Msg) > maxText+8 && e.Err == nil || !utf8.ValidString(e.Msg) {
-				t.Fatalf("text of %d bytes, valid %v", len(e.Msg), utf8.ValidString(e.Msg))
+			if len(e.Msg) > maxText+8 {
+				require.Error(t, e.Err)
 			}
+			require.True(t, utf8.ValidString(e.Msg), "text of %d bytes, valid %v", len(e.Msg), utf8.ValidString(e.Msg))
 			return
 		}
-		if conf, err := pluginConf(c.Network, 0, injected{prevResult: prev}); err != nil {
-			t.Fatalf("configuration of the next plugin: %v", err)
-		} else if _, err := netconf.ParseObject(conf); err != nil {
-			t.Fatalf("configuration of the next plugin %s: %v", conf, err)
-		}
+		conf, err := pluginConf(c.Network, 0, injected{prevResult: prev})
+		require.NoError(t, err)
+		_, err = netconf.ParseObject(conf)
+		require.NoError(t, err, "configuration of the next plugin: %s", conf)
 	})
 }

@@ -476,15 +476,13 @@ func TestNodes(t *testing.T) {
 		return rt.CreateContainer(t.Context(), &api.CreateContainerRequest{Pod: pod("s1", "/run/netns/a"), Container: &api.Container{Id: "c1", PodSandboxId: "s1"}})
 	}
 
-	if got, err := create(); err != nil || len(got.GetAdjust().GetLinux().GetDevices()) != 0 {
-		t.Errorf("without files: %v, %v", got, err)
-	}
+	got, err := create()
+	require.NoError(t, err, "without files")
+	assert.Empty(t, got.GetAdjust().GetLinux().GetDevices(), "without files")
 
 	r.handover.nodes = []string{"/dev/null"}
-	got, err := create()
-	if err != nil {
-		t.Fatal(err)
-	}
+	got, err = create()
+	require.NoError(t, err)
 	devices := got.GetAdjust().GetLinux().GetDevices()
 	require.Len(t, devices, 1)
 	assert.Equal(t, "/dev/null", devices[0].Path)
@@ -494,15 +492,13 @@ func TestNodes(t *testing.T) {
 
 	for _, path := range []string{"/etc/passwd", "/dev/vfio/none"} {
 		r.handover.nodes = []string{path}
-		if _, err := create(); err == nil || !strings.Contains(err.Error(), path) {
-			t.Errorf("%s is given: %v", path, err)
-		}
+		_, err := create()
+		assert.ErrorContains(t, err, path)
 	}
 	r.handover.nodes = nil
 	r.handover.noNode = errors.New("not known yet")
-	if _, err := create(); err == nil || !strings.Contains(err.Error(), "not known yet") {
-		t.Errorf("error is %v", err)
-	}
+	_, err = create()
+	assert.ErrorContains(t, err, "not known yet")
 }
 
 // A pod whose RunPodSandbox the runtime skipped gets its devices with its first container, or fails.

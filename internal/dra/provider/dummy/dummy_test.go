@@ -364,12 +364,9 @@ func FuzzRestoreDevice(f *testing.F) {
 		require.NotEqual(t, "..", n)
 		require.NotRegexp(t, "[/: \x00]", n)
 		again, err := json.Marshal(d)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		second, err := restore(again)
-		if err != nil || second != d {
-			t.Fatalf("%v, %v after %v", second, err, d)
-		}
+		require.NoError(t, err)
+		require.Equal(t, d, second)
 	})
 }
