@@ -76,6 +76,7 @@ func TestDirectories(t *testing.T) {
 	m := load(t)
 	agent := m.agents[0]
 	c := config.Defaults()
+
 	hosts := map[string]*corev1.HostPathVolumeSource{}
 	for _, v := range agent.Spec.Template.Spec.Volumes {
 		if v.HostPath != nil {
@@ -96,6 +97,7 @@ func TestDirectories(t *testing.T) {
 		}
 		return out
 	}
+
 	want := map[string]string{
 		c.CNI.ConfDir: "write", c.SocketDir: "write", c.CNI.BinDir: "read",
 		c.StateDir: "read", // records are written by weft-cni, on the node
@@ -109,6 +111,7 @@ func TestDirectories(t *testing.T) {
 	if d := cmp.Diff(map[string]string{c.CNI.BinDir: "write"}, mounts("install")); d != "" {
 		t.Errorf("mounts of install (-want +got):\n%s", d)
 	}
+
 	for name, host := range hosts {
 		// On Talos, the kubelet cannot see the plugin directory, so a type check fails.
 		if wantType := host.Path != c.CNI.BinDir; (host.Type != nil) != wantType {

@@ -226,6 +226,7 @@ func lines(t *testing.T, dir string, r *sandbox.Report) (all []string) {
 	asked := askedMACs(t, dir)
 	for _, p := range r.Pods {
 		id := p.Namespace + "/" + p.Name
+
 		usual := map[string]bool{} // interfaces of the network called pods
 		for _, i := range p.Interfaces {
 			if usual[i.Name] = i.Network == "pods"; usual[i.Name] {
@@ -240,6 +241,7 @@ func lines(t *testing.T, dir string, r *sandbox.Report) (all []string) {
 			}
 			all = append(all, line)
 		}
+
 		families := map[string]int{}
 		for _, route := range p.DefaultRoutes {
 			if families[route.Family]++; !usual[route.Interface] {
@@ -251,12 +253,14 @@ func lines(t *testing.T, dir string, r *sandbox.Report) (all []string) {
 				t.Errorf("pod %s has %d default routes of %s", id, n, family)
 			}
 		}
+
 		for _, s := range p.NetworkStatus {
 			if len(s.Gateway) > 0 && !usual[s.Interface] {
 				all = append(all, fmt.Sprintf("%s gateway %s %s", id, s.Interface, strings.Join(s.Gateway, " ")))
 			}
 		}
 	}
+
 	for _, p := range r.Probes {
 		all = append(all, strings.TrimSuffix(fmt.Sprintf("%s %s > %s denied by %s", p.Network, p.From.Address, p.To.Address, p.DeniedBy), " denied by "))
 	}
@@ -366,10 +370,12 @@ func TestChainInside(t *testing.T) {
 			t.Logf("take down: %v: %s", err, out)
 		}
 	})
+
 	r := run(t, 0, "-f", "chain", "--keep", "--state-dir", state)
 	if r.Keeper == nil {
 		t.Fatal("--keep returned no holder process")
 	}
+
 	for _, pod := range r.Pods {
 		cmd := exec.CommandContext(t.Context(), "/bin/sh", "-c", r.Keeper.Enter(pod.Netns))
 		cmd.Stdin = strings.NewReader("cat /proc/sys/net/ipv4/conf/net1/arp_notify; ls /sys/class/net")
@@ -381,6 +387,7 @@ func TestChainInside(t *testing.T) {
 			t.Errorf("pod %s: %v, arp_notify %q, host links %q", pod.Name, err, notify, host)
 		}
 	}
+
 	if out, err := down(); err != nil || !strings.HasPrefix(out, "Taken down: no interface") {
 		t.Errorf("take down: %v: %s", err, out)
 	}
@@ -403,6 +410,7 @@ func TestExamplesAreShown(t *testing.T) {
 		tested = append(tested, e.name)
 	}
 	slices.Sort(tested)
+
 	var dirs []string
 	for _, file := range glob(t, "*/*.yaml") {
 		if dir := filepath.Dir(file); !slices.Contains(dirs, dir) {
@@ -415,6 +423,7 @@ func TestExamplesAreShown(t *testing.T) {
 	if !slices.Equal(dirs, tested) {
 		t.Errorf("directories %q, tests of %q", dirs, tested)
 	}
+
 	for _, page := range manual.Pages(t) {
 		for _, marked := range strings.Split(page.Text, "<!-- examples/")[1:] {
 			file, rest, _ := strings.Cut(marked, " -->")
@@ -423,6 +432,7 @@ func TestExamplesAreShown(t *testing.T) {
 			}
 		}
 	}
+
 	index := read(t, "README.md")
 	for _, file := range glob(t, "*/*.yaml") {
 		if !strings.Contains(index, "]("+file+")") && !strings.Contains(index, "]("+filepath.Dir(file)+")") {

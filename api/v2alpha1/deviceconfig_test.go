@@ -97,6 +97,7 @@ func TestParseParametersRefuses(t *testing.T) {
 	} {
 		got, err := v2alpha1.ParseParameters([]byte(c.raw))
 		errs := split(err)
+
 		if len(errs) != len(c.want) {
 			t.Errorf("%s: %d errors, want %d: %v", c.raw, len(errs), len(c.want), err)
 			continue

@@ -61,6 +61,7 @@ func TestInvalidSettingsNameTheKey(t *testing.T) {
 			}
 		}
 	}
+
 	spec := v2alpha1.CiliumNetworkDriverNodeConfigSpec{
 		DeviceManagerConfigs: &v2alpha1.DeviceManagerConfigs{HostNIC: &v2alpha1.HostNICConfig{IfNames: []string{"a/b"}}},
 	}

@@ -25,6 +25,7 @@ func TestMultiArch(t *testing.T) {
 	for _, arch := range []string{"amd64", "arm64"} {
 		paths = append(paths, compile(t, "first", arch), compile(t, "second", arch))
 	}
+
 	files := unpack(t, pack(t, reference, append(paths, "other=second")...), 0o644)
 	if _, ok := files["manifest.json"]; ok {
 		t.Error("Docker's manifest is there")
@@ -33,6 +34,7 @@ func TestMultiArch(t *testing.T) {
 	if len(heads) != 1 || heads[0].MediaType != oci.TypeIndex || heads[0].Annotations[oci.AnnotationName] != reference {
 		t.Fatalf("index.json: %+v", heads)
 	}
+
 	machines := map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": elf.EM_AARCH64}
 	for _, d := range decode[struct{ Manifests []oci.Descriptor }](t, files, blobOf(t, files, heads[0])).Manifests {
 		want, known := machines[d.Platform.Architecture]
@@ -40,6 +42,7 @@ func TestMultiArch(t *testing.T) {
 			t.Fatalf("platform %+v", d.Platform)
 		}
 		delete(machines, d.Platform.Architecture)
+
 		manifest := decode[struct {
 			Config oci.Descriptor
 			Layers []oci.Descriptor
@@ -47,6 +50,7 @@ func TestMultiArch(t *testing.T) {
 		if got := decode[oci.Platform](t, files, blobOf(t, files, manifest.Config)); got != *d.Platform {
 			t.Errorf("config of %+v: %+v", d.Platform, got)
 		}
+
 		got := map[string]string{}
 		for r := tar.NewReader(bytes.NewReader(files[blobOf(t, files, manifest.Layers[0])])); ; {
 			h, err := r.Next()
@@ -73,6 +77,7 @@ func TestMultiArch(t *testing.T) {
 			t.Errorf("root of %s (-want +got):\n%s", d.Platform.Architecture, diff)
 		}
 	}
+
 	if len(machines) > 0 {
 		t.Errorf("no image for %v", machines)
 	}
@@ -84,6 +89,7 @@ func TestCheck(t *testing.T) {
 	if err := run(path, reference, []string{compile(t, "program", "amd64"), compile(t, "program", "arm64"), "other=program"}, io.Discard); err != nil {
 		t.Fatal(err)
 	}
+
 	var said strings.Builder
 	if err := checkArchive(path, &said); err != nil {
 		t.Fatal(err)
@@ -91,6 +97,7 @@ func TestCheck(t *testing.T) {
 	if want := "linux/amd64, static: program, other -> program\nlinux/arm64, static: program, other -> program\n"; said.String() != want {
 		t.Errorf("output is %q, want %q", said.String(), want)
 	}
+
 	whole := read(t, path)
 	for _, word := range []string{"rootfs", "\x7fELF", `"layers"`} {
 		b := bytes.Clone(whole)
@@ -102,6 +109,7 @@ func TestCheck(t *testing.T) {
 			t.Errorf("a turned bit in %q is not seen", word)
 		}
 	}
+
 	files, err := members(whole)
 	if err != nil {
 		t.Fatal(err)
@@ -118,11 +126,13 @@ func TestCheck(t *testing.T) {
 	if err := json.Unmarshal(text, &images); err != nil {
 		t.Fatal(err)
 	}
+
 	d := images.Manifests[1]
 	d.Platform.Architecture = "amd64"
 	if err := checkImage(files, d, io.Discard); err == nil || !strings.Contains(err.Error(), "the index says") {
 		t.Errorf("an image for arm64 that the index calls one for amd64: %v", err)
 	}
+
 	d.Platform.Architecture = "arm64"
 	text, err = content(files, d)
 	if err != nil {

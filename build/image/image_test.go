@@ -219,6 +219,7 @@ func TestRefused(t *testing.T) {
 	if err := os.WriteFile(script, []byte("#!/bin/sh\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	cases := map[string]struct {
 		name  string
 		paths []string
@@ -241,10 +242,12 @@ func TestRefused(t *testing.T) {
 		},
 		"dynamic": {reference, []string{dynamic(t)}, []string{"dynamic loader"}},
 	}
+
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			out := filepath.Join(t.TempDir(), "image.tar")
 			err := run(out, c.name, c.paths, io.Discard)
+
 			if err == nil {
 				t.Fatal("accepted")
 			}

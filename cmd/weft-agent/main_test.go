@@ -134,11 +134,13 @@ func TestInstall(t *testing.T) {
 	if err := os.WriteFile(plugin, []byte("#!/bin/sh\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	file := filepath.Join(dir, "agent.yaml")
 	text := "nodeName: n1\nstateDir: " + dir + "/state\nsocketDir: " + dir + "/run\ncni: {binDir: " + bin + ", confDir: " + dir + "}\n"
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range []struct {
 		args  []string
 		said  string

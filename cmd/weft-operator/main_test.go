@@ -20,6 +20,7 @@ func TestRun(t *testing.T) {
 	kubeconfig := filepath.Join(t.TempDir(), "kubeconfig")
 	text := "{apiVersion: v1, kind: Config, current-context: c, contexts: [{name: c, context: {cluster: c}}], clusters: [{name: c, cluster: {server: 'http://127.0.0.1:1'}}]}"
 	require.NoError(t, os.WriteFile(kubeconfig, []byte(text), 0o600))
+
 	for name, c := range map[string]struct {
 		args           []string
 		code           int

@@ -252,7 +252,9 @@ func TestPlanErrors(t *testing.T) {
 			s.Apply(nads + "---\n" + pod("web", "neta"))
 			s.Inject(c.fault)
 			run := start(t, s, s.Kubeconfig(nil), nil)
+
 			p, err := run.plan("web", c.timeout)
+
 			if c.code == 0 {
 				if err != nil || len(p.Attachments) != 2 {
 					t.Errorf("plan %+v, %v", p, err)
@@ -317,7 +319,9 @@ func TestPodUID(t *testing.T) {
 			s.Apply(nads + "---\n" + c.first)
 			s.Inject(kubetest.Fault{Verb: "get", Resource: "pods", Skip: 1, Times: 1, Before: func() { s.Apply(c.then) }})
 			run := start(t, s, s.Kubeconfig(nil), nil)
+
 			p, err := run.plan("web", long)
+
 			if c.code != 0 {
 				wantError(t, err, c.code, "pod default/web: metadata.uid: is ")
 			} else if err != nil {

@@ -75,6 +75,7 @@ func TestStatus(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			if c.change != nil {
 				c.change(s)
 			}
@@ -84,7 +85,9 @@ func TestStatus(t *testing.T) {
 			if c.timeout > 0 {
 				timeout = c.timeout
 			}
+
 			err = run.report(p, timeout, nil)
+
 			if c.code != 0 {
 				wantError(t, err, c.code, c.text)
 			} else if err != nil {
@@ -130,6 +133,7 @@ func TestEvents(t *testing.T) {
 		return []kubetest.Event{{Type: "Warning", Reason: reason, Message: message, Pod: "web", UID: "u1", Component: "weft"}}
 	}
 	const annotation = "pod default/web: annotation k8s.v1.cni.cncf.io/networks"
+
 	for name, c := range map[string]struct {
 		networks string
 		failed   *protocol.Error
@@ -151,6 +155,7 @@ func TestEvents(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := kubetest.New(t)
 			s.Apply(nads + "---\n" + pod("web", c.networks))
+
 			for attempt := 1; attempt <= 2; attempt++ { // a retry must not duplicate events
 				run := start(t, s, s.Kubeconfig(nil), map[string]any{"namespaceIsolation": true})
 				p, err := run.plan("web", long)
@@ -165,6 +170,7 @@ func TestEvents(t *testing.T) {
 				})
 				run.end()
 			}
+
 			got := s.Events("default")
 			slices.SortFunc(got, func(a, b kubetest.Event) int { return strings.Compare(a.Message, b.Message) })
 			if d := cmp.Diff(c.want, got); d != "" {

@@ -83,6 +83,7 @@ func TestKubeconfigListContextAndProxy(t *testing.T) {
 func TestWatch(t *testing.T) {
 	server := kubetest.New(t)
 	server.Apply(annotatedPod("default", "a", "lan"))
+
 	args := []string{"get", "pods", "-w", "--kubeconfig", server.Kubeconfig(nil)}
 	ctx, cancel := context.WithTimeout(t.Context(), eventually.Timeout)
 	defer cancel()
@@ -99,8 +100,10 @@ func TestWatch(t *testing.T) {
 			t.Fatalf("next line = %q, want %q", lines.Text(), want)
 		}
 	}
+
 	next("NAMESPACE")
 	next("default/lan")
+
 	server.Apply(annotatedPod("default", "a-longer-name", "red"))
 	next("default/red")
 	server.Delete("pods", "default", "a")
@@ -108,13 +111,16 @@ func TestWatch(t *testing.T) {
 	if n := server.Count("list", "pods"); n != 1 {
 		t.Errorf("listed pods %d times, want 1", n)
 	}
+
 	server.Compact()
 	server.Apply(annotatedPod("default", "a-longer-name", "blue"))
 	next("default/blue")
+
 	cancel()
 	if got := <-code; got != 0 {
 		t.Errorf("exit code after interrupt = %d, want 0", got)
 	}
+
 	server.Inject(kubetest.Fault{Verb: "watch", Status: 403})
 	expectOutput(t, 1, "watch pods", args...)
 }

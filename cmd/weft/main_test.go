@@ -54,6 +54,7 @@ func TestScripts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	testscript.Run(t, testscript.Params{
 		Dir:                 "testdata/script",
 		UpdateScripts:       *update,
@@ -105,6 +106,7 @@ func TestScripts(t *testing.T) {
 						server.Apply(ts.ReadFile(file))
 					}
 				}
+
 				ts.Setenv("KUBECONFIG", server.Kubeconfig(nil))
 			},
 			"agent": func(ts *testscript.TestScript, _ bool, args []string) {
@@ -172,6 +174,7 @@ func startAgent(t *testing.T, ts *testscript.TestScript, text string) string {
 	})
 	var v view
 	ts.Check(json.Unmarshal([]byte(text), &v))
+
 	path := filepath.Join(t.TempDir(), "debug.sock") // the script's own directory is too deep for a socket
 	server := debug.New(path, &v, slog.New(slog.DiscardHandler))
 	if v.Lately != nil {
@@ -186,6 +189,7 @@ func startAgent(t *testing.T, ts *testscript.TestScript, text string) string {
 	if v.Machines.All != nil {
 		server.VMIs = v.Machines
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- server.Run(ctx) }()

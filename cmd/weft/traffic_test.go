@@ -46,6 +46,7 @@ func TestTrafficChecksRoutes(t *testing.T) {
 		sbr     = `,{"type":"sbr"}`
 		fromFar = "198.51.100.5 b"
 	)
+
 	for name, c := range map[string]struct{ ends, ipam, more, request, want string }{
 		"two pods":              {ends: "a b", ipam: plain},
 		"two IPv6 pods":         {ends: "a b", ipam: `"type":"weft-ipam","range":"fd00::/64"`},

@@ -26,6 +26,7 @@ func TestEveryCommandIsDocumented(t *testing.T) {
 		}
 	}
 	documented := strings.Join(rows, " ")
+
 	seen := 0
 	var walk func(cmd *cobra.Command)
 	walk = func(cmd *cobra.Command) {
@@ -43,6 +44,7 @@ func TestEveryCommandIsDocumented(t *testing.T) {
 			t.Errorf("docs/reference/cli.md has no row of %s", cmd.CommandPath())
 		}
 	}
+
 	walk(newRoot())
 	if seen < 15 {
 		t.Errorf("%d commands", seen)

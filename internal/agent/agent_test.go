@@ -113,6 +113,7 @@ func TestInvalidConfiguration(t *testing.T) {
 			}
 		}
 	}
+
 	r.config["nodeName"] = "n1"
 	r.config["kubeconfig"] = filepath.Join(r.dir, "none")
 	delete(r.config, "unknown")
@@ -121,6 +122,7 @@ func TestInvalidConfiguration(t *testing.T) {
 	if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != 2 || !strings.Contains(string(out), "kubeconfig: ") {
 		t.Errorf("no kubeconfig: exit %d\n%s", cmd.ProcessState.ExitCode(), out)
 	}
+
 	for _, name := range []string{"run", "state", "net.d/00-weft.conflist"} {
 		if _, err := os.Lstat(filepath.Join(r.dir, name)); err == nil {
 			t.Errorf("%s was created", name)

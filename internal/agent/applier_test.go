@@ -32,11 +32,13 @@ func TestOrphansAfterAReboot(t *testing.T) {
 	r.installPlugin()
 	r.server.Apply(r.pod("old", "neta"))
 	r.server.Apply(r.pod("new", "neta"))
+
 	r.startReady()
 	r.add("old", "neta")
 	r.add("new", "neta")
 	r.stop()
 	r.calls()
+
 	store, err := journal.Open(filepath.Join(r.dir, "state", "attachments"), record.Kind)
 	if err != nil {
 		t.Fatal(err)
@@ -54,6 +56,7 @@ func TestOrphansAfterAReboot(t *testing.T) {
 	if err := rec.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	// With cleanup disabled the record stays, while hot-plug, which starts later, works.
 	r.set("orphanCleanup", false)
 	r.startReady()
@@ -64,6 +67,7 @@ func TestOrphansAfterAReboot(t *testing.T) {
 	if got := r.calls(); !slices.Equal(got, []string{"pb ADD net2"}) {
 		t.Errorf("delegate calls with cleanup disabled: %v", got)
 	}
+
 	r.set("orphanCleanup", true)
 	r.set("hotPlug", false)
 	r.startReady()
@@ -88,6 +92,7 @@ func TestHotPlug(t *testing.T) {
 	r.startReady()
 	r.add("p", "neta")
 	r.calls()
+
 	wants := func(networks string, calls []string, status ...string) {
 		t.Helper()
 		r.server.Apply(r.pod("p", networks))
@@ -99,10 +104,12 @@ func TestHotPlug(t *testing.T) {
 			t.Errorf("%q: delegates were called %v, want %v", networks, got, calls)
 		}
 	}
+
 	eth0, net1 := "primary eth0 10.1.0.5", "default/neta net1 10.2.0.7"
 	wants("neta,netb", []string{"pc ADD net2"}, eth0, net1, "default/netb net2 10.3.0.7")
 	r.awaitEvent("Normal AddedInterface Add net2 [10.3.0.7/24] from default/netb")
 	wants("netb", []string{"pb DEL net1"}, eth0, "default/netb net2 10.3.0.7")
+
 	r.server.Apply(r.pod("p", "netb,none"))
 	r.await("the failure is reported", func() bool {
 		_, text := r.get("/metrics")
@@ -111,7 +118,9 @@ func TestHotPlug(t *testing.T) {
 	if got := r.calls(); len(got) > 0 {
 		t.Errorf("for a network that is not there delegates were called %v", got)
 	}
+
 	wants("", []string{"pc DEL net2"}, eth0)
+
 	r.del("p")
 	r.wantClean()
 }
@@ -128,9 +137,11 @@ func TestHotPlugWhileTheAgentEnds(t *testing.T) {
 	if err := os.Chmod(script, 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	r.server.Apply(r.pod("p", "neta") + "\n---\n" + r.pod("other", "neta"))
 	r.startReady()
 	r.add("p", "neta")
+
 	r.server.Inject(kubetest.Fault{Verb: "patch", Name: "other", Hang: true})
 	r.server.Apply(r.pod("p", ""))
 	there := func(path string) func() bool {
@@ -142,11 +153,13 @@ func TestHotPlugWhileTheAgentEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.await("the other pod is reported", func() bool { return slices.Contains(r.requests(), "patch pods other status") })
+
 	if err := r.agent.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
 	r.await("the planner socket is closed", func() bool { return !there(filepath.Join(r.dir, "run", "agent.sock"))() })
 	r.write(goOn, "")
+
 	if other.Wait() == nil {
 		t.Error("the pod started without network-status")
 	}
@@ -190,15 +203,18 @@ func TestLauncherKeepsPCIDevice(t *testing.T) {
 				r.server.Apply(r.deviceNAD(name))
 			}
 			r.server.Apply(strings.Replace(r.pod("p", "vf,tap"), `"uid":`, `"labels":{"kubevirt.io":"`+label+`"},"uid":`, 1))
+
 			r.startReady()
 			r.add("p", "vf,tap")
 			r.calls()
+
 			r.server.Annotate("default", "p", networksKey, "")
 			r.awaitMetric(`weft_hotplug_total{outcome="done"}`)
 			if got := r.calls(); !slices.Equal(got, want) {
 				t.Fatalf("delegate calls %v, want %v", got, want)
 			}
 			r.await("network-status lists the remaining networks", func() bool { return len(r.status("p")) == 3-len(want) })
+
 			if label == "virt-launcher" {
 				r.server.Annotate("default", "p", networksKey, "vf@other")
 				r.awaitEvent("network default/vf: needs interface net1 or PCI device 0000:65:00.2")
@@ -209,6 +225,7 @@ func TestLauncherKeepsPCIDevice(t *testing.T) {
 					t.Fatalf("delegate calls %v, want only the ADD of extra", got)
 				}
 			}
+
 			r.del("p")
 			r.wantClean()
 		})

@@ -16,6 +16,7 @@ import (
 // checkpoint the old entries are removed; without one they stay. Other writers' entries always stay.
 func TestSandboxDeletedWhileAgentDown(t *testing.T) {
 	const foreign, stale = "others/netx foo9 ", "default/neta net1 10.2.0.7"
+
 	for name, c := range map[string]struct {
 		end  func(r *rig, file string)
 		want []string
@@ -41,12 +42,15 @@ func TestSandboxDeletedWhileAgentDown(t *testing.T) {
 			r := newRig(t)
 			r.server.Apply(r.pod("web", "neta") + "\n---\n" + r.nad("netc", r.delegate("pc", "10.3.0.7/24", "cniVersion", "1.0.0")))
 			r.server.Annotate("default", "web", statusKey, `[{"name":"others/netx","interface":"foo9"}]`)
+
 			r.startReady()
 			r.add("web", "neta")
 			r.await("the status is written", func() bool { return len(r.status("web")) == 3 })
+
 			c.end(r, filepath.Join(r.dir, "run", "status.json"))
 			r.del("web")
 			r.server.Annotate("default", "web", networksKey, "netc@foo0")
+
 			r.startReady()
 			cmd := r.call("ADD", "web", podAnnotations("netc@foo0"))
 			for i, v := range cmd.Env {
@@ -55,6 +59,7 @@ func TestSandboxDeletedWhileAgentDown(t *testing.T) {
 			if out, err := cmd.CombinedOutput(); err != nil {
 				t.Fatalf("ADD: %v\n%s", err, out)
 			}
+
 			want := append([]string{"primary eth0 10.1.0.5", "default/netc foo0 10.3.0.7"}, c.want...)
 			var got []string
 			r.await("the status is right", func() bool {

@@ -212,6 +212,7 @@ func passOn(t *testing.T, a *Agent, machine *kerneltest.Host, server *kubetest.S
 		t.Fatal(err)
 	}
 	s := src.(netdriver.Source)
+
 	claim := server.Object("resourceclaims", "default", "net")
 	claim["status"].(map[string]any)["reservedFor"] = []any{map[string]any{"resource": "pods", "name": "second", "uid": "u2"}}
 	text, err := json.Marshal(claim)
@@ -222,6 +223,7 @@ func passOn(t *testing.T, a *Agent, machine *kerneltest.Host, server *kubetest.S
 	if _, err := s.Prepared("u2"); err == nil {
 		t.Error("the second pod starts while the first one runs")
 	}
+
 	machine.DestroyNamespace(podNetns)
 	machine.AddNamespace(podNetns) // a new namespace at the same path
 	server.Delete("pods", "default", "web")
@@ -229,6 +231,7 @@ func passOn(t *testing.T, a *Agent, machine *kerneltest.Host, server *kubetest.S
 		names, err := s.Prepared("u2")
 		return err == nil && cmp.Equal(names, []string{"net9"})
 	})
+
 	req := protocol.HandoverRequest{Sandbox: plan.Sandbox{ContainerID: "cid2", Netns: podNetns + "2"}, PodNamespace: "default", PodName: "second", PodUID: "u2", IfNames: []string{"eth0"}}
 	if err := s.Handover(t.Context(), req); err != nil {
 		t.Fatal(err)

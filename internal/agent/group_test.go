@@ -51,6 +51,7 @@ func TestFrontEndsFirst(t *testing.T) {
 
 func TestOneFailureEndsAll(t *testing.T) {
 	boom := errors.New("boom")
+
 	for name, c := range map[string]struct {
 		back bool
 		run  func(context.Context) error
@@ -71,8 +72,10 @@ func TestOneFailureEndsAll(t *testing.T) {
 				start = g.startBackend
 			}
 			start(task{"bad", c.run})
+
 			var reason string
 			err := g.wait(func(r string) { reason = r })
+
 			if err == nil || err.Error() != c.want || reason != c.want {
 				t.Errorf("%s: %v, reason %q", name, err, reason)
 			}

@@ -42,6 +42,7 @@ exec jq -c '.prevResult // empty'
 			r.t.Fatal(err)
 		}
 	}
+
 	log := &logstest.Buffer{}
 	cmd := exec.Command(r.installer, append([]string{r.confDir(), r.binDir(), image}, ownedFile...)...)
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
@@ -55,6 +56,7 @@ exec jq -c '.prevResult // empty'
 		}
 	})
 	r.t.Cleanup(stop)
+
 	return func() bool {
 		text := "\n" + log.String()
 		return strings.LastIndex(text, "\nready\n") > strings.LastIndex(text, "\nunready\n")

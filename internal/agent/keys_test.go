@@ -23,6 +23,7 @@ func TestKeysOfEverySection(t *testing.T) {
 	r.config["ipam"] = map[string]any{"enabled": true, "order": "lowest", "probe": true, "takeOverWhereabouts": true}
 	r.config["policy"] = map[string]any{"enabled": false, "sandboxedRuntimeClasses": []string{"kata"}}
 	r.config["vmi"] = map[string]any{"mode": "observe", "policy": "pod-authoritative", "podCacheDir": r.dir, "procDir": r.dir, "pollInterval": "1m", "observedAddresses": true}
+
 	cni := r.config["cni"].(map[string]any)
 	networks := t.TempDir()
 	maps.Copy(cni, map[string]any{
@@ -35,9 +36,11 @@ func TestKeysOfEverySection(t *testing.T) {
 		"keepPrimaryRoutes": false, "clusterRoutes": []string{"10.96.0.0/12"},
 		"logFile": r.dir + "/cni.log", "logLevel": "debug", "logToStderr": false, "logOptions": map[string]any{"maxAge": 1},
 	})
+
 	r.write(networks+"/file.conf", r.json(r.delegate("pc", "10.3.0.7/24", "cniVersion", "1.0.0", "name", "file")))
 	r.server.Apply(`{"apiVersion":"k8s.cni.cncf.io/v1","kind":"NetworkAttachmentDefinition","metadata":{"name":"file"}}`)
 	r.server.Apply(r.pod("web", "file") + "\n---\n" + r.pod("plain", ""))
+
 	r.startReady()
 	for _, key := range config.ConfKeys() {
 		if _, set := cni[key]; !set {
@@ -47,6 +50,7 @@ func TestKeysOfEverySection(t *testing.T) {
 			t.Errorf("the conflist lacks %s", want)
 		}
 	}
+
 	r.add("plain", "")
 	r.add("web", "file")
 	want := []string{"primary eth0 10.1.0.5", "default/neta net1 10.2.0.7", "default/file net2 10.3.0.7"}

@@ -98,6 +98,7 @@ func TestAgentExitsToMountReplacedDirectories(t *testing.T) {
 
 func TestNodeReportNamesRemovedPlugin(t *testing.T) {
 	remove := func(bin hostPath) { bin.must(os.Remove(filepath.Join(bin.node, "weft-cni"))) }
+
 	for name, c := range map[string]struct {
 		change         func(hostPath)
 		check, problem bool
@@ -115,8 +116,10 @@ func TestNodeReportNamesRemovedPlugin(t *testing.T) {
 			r.server.Apply(r.agentPod("kube-system", "agent", nil))
 			r.startReady()
 			r.stop()
+
 			c.change(bin)
 			r.startReady("POD_NAMESPACE=kube-system", "POD_NAME=agent") // readiness must not depend on it
+
 			var report *nodereport.Report
 			r.await("the report of a ready agent", func() bool {
 				report = r.lastReport("agent")

@@ -46,6 +46,7 @@ func BenchmarkIdleAgent(b *testing.B) {
 		rigs = append(rigs, &policyRig{lossRig: &lossRig{rig: newRig(b)}})
 		rigs[1].weft = *baseline
 	}
+
 	var batch strings.Builder
 	for i := range 125 {
 		fmt.Fprintf(&batch, "link add idle%d group 9 type veth peer name peer%[1]d\n", i)
@@ -57,11 +58,13 @@ func BenchmarkIdleAgent(b *testing.B) {
 	rigs[0].write(file, batch.String())
 	rigs[0].run("ip", "-batch", file)
 	defer rigs[0].onHost("ip link delete group 9")
+
 	for _, r := range rigs {
 		r.config["log"] = map[string]any{"level": "info"}
 		r.startInPod()
 	}
 	time.Sleep(15 * time.Second) // lets the agents finish starting
+
 	var used [2]time.Duration
 	for i, r := range rigs {
 		used[i] -= r.agent.cpu(b)
@@ -72,6 +75,7 @@ func BenchmarkIdleAgent(b *testing.B) {
 	for i, r := range rigs {
 		used[i] += r.agent.cpu(b)
 	}
+
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(used[0].Seconds()*1000/float64(b.N), "CPU-ms/minute")
 	if *baseline != "" {

@@ -86,6 +86,7 @@ func TestAgentStopsDuringADD(t *testing.T) {
 			r.server.Apply(r.pod("web", "slow") + "\n---\n" +
 				r.nad("slow", r.delegate("pb", "10.2.0.7/24", "cniVersion", "1.0.0", "sleep", map[string]any{"ADD": "1s"})))
 			r.startReady()
+
 			cmd := r.call("ADD", "web", podAnnotations("slow"))
 			var out strings.Builder
 			cmd.Stdout, cmd.Stderr = &out, &out
@@ -93,6 +94,7 @@ func TestAgentStopsDuringADD(t *testing.T) {
 				t.Fatal(err)
 			}
 			r.await("the slow plugin runs", func() bool { return strings.Contains(r.read(r.log), `"type":"pb"`) })
+
 			// Pause weft-cni, so that its wait for an agent does not depend on the machine's speed.
 			if err := cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 				t.Fatal(err)
@@ -103,6 +105,7 @@ func TestAgentStopsDuringADD(t *testing.T) {
 			if err := cmd.Process.Signal(syscall.SIGCONT); err != nil {
 				t.Fatal(err)
 			}
+
 			if err := cmd.Wait(); err != nil {
 				t.Errorf("ADD: %v\n%s", err, out.String())
 			}
@@ -112,6 +115,7 @@ func TestAgentStopsDuringADD(t *testing.T) {
 			if got := r.status("web"); len(got) != 2 {
 				t.Errorf("the pod started with status %q", got)
 			}
+
 			r.del("web")
 			r.wantClean()
 		})
@@ -129,6 +133,7 @@ func TestKilledAmongPods(t *testing.T) {
 	}
 	r.server.Apply(all.String())
 	r.startReady()
+
 	var calls sync.WaitGroup
 	each := func(verb string, annotations map[string]string) {
 		for i := range pods {
@@ -143,19 +148,23 @@ func TestKilledAmongPods(t *testing.T) {
 			})
 		}
 	}
+
 	each("ADD", podAnnotations("neta"))
 	r.await("the first plugin runs", func() bool { return r.read(r.log) != "" })
 	r.kill()
 	r.startReady()
 	calls.Wait()
+
 	for i := range pods {
 		pod := fmt.Sprintf("pod%d", i)
 		r.await("the status of "+pod+" is written", func() bool { return len(r.status(pod)) == 2 })
 	}
+
 	each("DEL", nil)
 	r.kill()
 	calls.Wait()
 	r.wantClean()
+
 	r.startReady()
 	if n := r.node(); n.Counts.Records != 0 {
 		t.Errorf("node %+v", n)

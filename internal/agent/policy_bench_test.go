@@ -64,6 +64,7 @@ func BenchmarkPolicyADD(b *testing.B) {
 			}
 			rigs := []*policyRig{other, newPolicyRig(b)}
 			var took [2][]time.Duration
+
 			for i, r := range rigs {
 				r.putPeers(size.peers - 1)
 				r.putPolicy("default", "lan", fromWeb)
@@ -77,6 +78,7 @@ func BenchmarkPolicyADD(b *testing.B) {
 					r.add(name, "lan")
 				}
 			}
+
 			for n := 0; b.Loop(); n++ {
 				for i, r := range rigs {
 					name := fmt.Sprint("pod", n)
@@ -90,6 +92,7 @@ func BenchmarkPolicyADD(b *testing.B) {
 					r.server.Delete("pods", "default", name)
 				}
 			}
+
 			b.ReportMetric(0, "ns/op")
 			b.ReportMetric(median(took[0]), "ms-other")
 			b.ReportMetric(median(took[1]), "ms-selected")

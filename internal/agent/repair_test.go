@@ -198,6 +198,7 @@ func TestLossIsOnlyReportedIfWeftCannotRepairIt(t *testing.T) {
 	editPod := func(old, edited string) func(*lossRig) {
 		return func(r *lossRig) { r.server.Apply(strings.Replace(r.pod("p", "lan"), old, edited+","+old, 1)) }
 	}
+
 	for remedy, prepare := range map[string]func(*lossRig){
 		"Recreate the pod, or enable cni.hotPlug": func(r *lossRig) { r.set("hotPlug", false) },
 		"whether the plugin vendor can run again safely": func(r *lossRig) {
@@ -214,12 +215,15 @@ func TestLossIsOnlyReportedIfWeftCannotRepairIt(t *testing.T) {
 			r := newLossRig(t, "macvlan", "host-local")
 			prepare(r)
 			r.attach()
+
 			r.onHost(delLAN + "; " + addMaster)
 			r.awaitLoss(remedy)
 			r.stop()
+
 			added := r.count("AddedInterface")
 			r.startReady()
 			r.await("the next agent to report the loss", func() bool { return r.count("InterfaceLost") == 2 })
+
 			pods, err := r.debug().Pods(t.Context(), "", "")
 			if err != nil || !strings.Contains(r.json(pods), "the interface is lost") {
 				t.Errorf("the debug socket shows %s, %v; want the loss", r.json(pods), err)

@@ -63,6 +63,7 @@ func newRig(t testing.TB) *rig {
 	dir := t.TempDir()
 	netns := kerneltest.Netns(t).Path()
 	kerneltest.LoopbackUp(t)
+
 	r := &rig{
 		t:      t,
 		dir:    dir,
@@ -81,6 +82,7 @@ func newRig(t testing.TB) *rig {
 		"cniVersion": "1.0.0", "name": "primary",
 		"plugins": []any{r.delegate("pa", "10.1.0.5/24", "capabilities", map[string]any{"portMappings": true})},
 	}))
+
 	r.config = map[string]any{
 		"nodeName": "n1", "kubeconfig": r.server.Kubeconfig(nil), "stateDir": filepath.Join(dir, "state"), "socketDir": filepath.Join(dir, "run"),
 		"metricsAddress": "127.0.0.1:0", "log": map[string]any{"level": "debug"},

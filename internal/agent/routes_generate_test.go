@@ -118,10 +118,12 @@ func drawNetworks(rng *rand.Rand) []routedNetwork {
 		bridge  = `"type":"bridge","bridge":"routes0"`
 		sbr     = `,{"type":"sbr"}`
 	)
+
 	d := networkDraw{Rand: rng, ipamType: drawOne(rng, "static", "host-local", "weft-ipam")}
 	for _, f := range drawOne(rng, []routeFamily{routesIPv4}, []routeFamily{routesIPv6}, []routeFamily{routesIPv4, routesIPv6}) {
 		d.addFamily(f)
 	}
+
 	plugin := macvlan
 	if d.oneIn(4) {
 		plugin = drawOne(rng, bridge, bridge+`,"isGateway":true`, bridge+`,"isDefaultGateway":true`, `"type":"ptp"`)
@@ -130,6 +132,7 @@ func drawNetworks(rng *rand.Rand) []routedNetwork {
 	if d.oneIn(3) {
 		chained = drawOne(rng, sbr, sbr, sbr, `,{"type":"sbr","addSourceHints":true}`, `,{"type":"sbr","gateways":["10.9.0.1"]}`, `,{"type":"sbr","table":100}`)
 	}
+
 	networks := []routedNetwork{{
 		plugins: `{` + plugin + `,"capabilities":{"ips":true},"ipam":` + d.ipam() + `}` + chained,
 		request: listKey("ips", d.ips) + listKey("default-route", d.defaultRoute),

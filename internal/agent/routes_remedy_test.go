@@ -44,6 +44,7 @@ func remedyCases() []remedyCase {
 		return []string{`"ipam":{`, `"ipam":{"routes":[` + strings.NewReplacer(values...).Replace(route) + `],`}
 	}
 	addFar := add(route, "SUBNET", "198.51.100.0/24", "ROUTER", "10.9.0.1")
+
 	return []remedyCase{
 		{name: "a distant server", ipam: gateway, peer: far, says: route, edit: addFar},
 		{name: "a server that may be a Service", ipam: gateway, peer: far, says: "Add no route for a Service's cluster IP", edit: addFar},

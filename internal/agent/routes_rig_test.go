@@ -86,6 +86,7 @@ func (r *routeRig) startPod(networks ...routedNetwork) (*routedPod, error) {
 	r.pods++
 	p := &routedPod{name: fmt.Sprint("p", r.pods), ns: kerneltest.Netns(r.t)}
 	p.network = "default/" + p.name + "-0"
+
 	var nads, requests []string
 	for i, n := range networks {
 		name := fmt.Sprint(p.name, "-", i)
@@ -97,12 +98,14 @@ func (r *routeRig) startPod(networks ...routedNetwork) (*routedPod, error) {
 	before := strings.Join(nads, "\n---\n") + "\n---\n"
 	p.planned = before + r.pod(p.name, annotation)
 	r.server.Apply(p.planned)
+
 	r.netns = p.ns.Path()
 	r.inPod(withoutDAD)
 	if code, out := r.cni("ADD", p.name, podAnnotations(annotation)); code != 0 {
 		return p, fmt.Errorf("ADD of %s: %s", p.planned, out)
 	}
 	r.await("network-status", func() bool { return len(r.status(p.name)) > 1 })
+
 	var podIPs []string
 	for _, a := range r.addressesOf(p, "eth0") {
 		podIPs = append(podIPs, fmt.Sprintf("{ip: %q}", a.Addr()))

@@ -19,6 +19,7 @@ func TestNodeReportNamesUnwritableStateDirectory(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for name, tt := range map[string]struct {
 		flags         uintptr
 		options, want string
@@ -35,9 +36,11 @@ func TestNodeReportNamesUnwritableStateDirectory(t *testing.T) {
 			}
 			mount(t, dir, 0, "size=16m,mode=700")
 			t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
+
 			r.server.Apply(r.agentPod("kube-system", "agent", nil))
 			r.startReady()
 			r.stop() // a starting agent reports at once
+
 			mount(t, dir, unix.MS_REMOUNT|tt.flags, tt.options)
 			r.startReady("POD_NAMESPACE=kube-system", "POD_NAME=agent")
 			r.await("a report with the problem "+tt.want, func() bool {

@@ -61,6 +61,7 @@ func TestAnswers(t *testing.T) {
 		},
 	}
 	get := serve(t, opt)
+
 	for _, c := range []struct {
 		path string
 		code int
@@ -76,10 +77,12 @@ func TestAnswers(t *testing.T) {
 			t.Errorf("%s: %d %q, want %d %q", c.path, code, text, c.code, c.text)
 		}
 	}
+
 	ready.Store(true)
 	if code, text := get("/readyz"); code != 200 || text != "ok\n" {
 		t.Errorf("/readyz: %d %q", code, text)
 	}
+
 	opt.PProf = true
 	if code, _ := serve(t, opt)("/debug/pprof/cmdline"); code != 200 {
 		t.Errorf("/debug/pprof/cmdline: %d", code)

@@ -25,6 +25,7 @@ const enoughADDs = 12
 // Changing only the type gives the same addresses, prefix lengths and gateways, or the same refusal.
 func TestKeysMeanTheSameAsInHostLocal(t *testing.T) {
 	const subnet = `"subnet":"10.0.0.0/29"`
+
 	for _, test := range []struct {
 		members string
 		pods    int
@@ -82,6 +83,7 @@ func fromWeft(t *testing.T, conf string) (all [][]ipam.Address) {
 	if len(c.Warnings) > 0 {
 		t.Errorf("%s: got warnings %v", conf, c.Warnings)
 	}
+
 	c.Order = ipam.OrderLowest
 	allocator := lease.New(lease.Config{
 		Store:   lease.NewMemory(),
@@ -90,6 +92,7 @@ func fromWeft(t *testing.T, conf string) (all [][]ipam.Address) {
 		Journal: func() (string, error) { return "journal", nil },
 		Check:   func(lease.Holder, netip.Addr) (ipam.TokenState, error) { return ipam.TokenLive, nil },
 	})
+
 	for i := range enoughADDs {
 		r, err := c.Request(nil, nil)
 		if err != nil {

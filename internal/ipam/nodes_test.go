@@ -34,6 +34,7 @@ func TestNodeGetsItsOwnRangesAndRoutes(t *testing.T) {
 	}
 	const v6, common = "; fd00::2-fd00::3/126 via fd00::1 ", `[{"dst":"10.0.0.0/8"}`
 	const routesA = common + `,{"dst":"0.0.0.0/0","gw":"10.1.0.2","mtu":1300}]`
+
 	for _, test := range []struct{ labels, ips, want string }{
 		{"zone=a other=x", "", "10.1.0.3-10.1.0.127/24 via 10.1.0.1" + v6 + routesA},
 		{"zone=b", "", "10.2.0.1-10.2.0.99/24 via 10.2.0.254" + v6 + common + "]"},
@@ -61,6 +62,7 @@ func TestNodeGetsItsOwnRangesAndRoutes(t *testing.T) {
 			t.Errorf("%s requesting %q:\ngot  %s (%v)\nwant %s", test.labels, test.ips, got, err, test.want)
 		}
 	}
+
 	if _, err := c.Request(nil, nil); err == nil {
 		t.Error("got a request with the ranges of all nodes, want an error")
 	}

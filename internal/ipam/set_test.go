@@ -21,6 +21,7 @@ func TestSetAgainstEnumeration(t *testing.T) {
 		}
 	}
 	random := rand.New(rand.NewPCG(1, 2))
+
 	generate := func() (Set, map[int]bool) {
 		var intervals []Interval
 		has := map[int]bool{}
@@ -34,6 +35,7 @@ func TestSetAgainstEnumeration(t *testing.T) {
 		}
 		return NewSet(intervals...), has
 	}
+
 	check := func(s Set, want func(int) bool) {
 		t.Helper()
 		var n uint64
@@ -49,6 +51,7 @@ func TestSetAgainstEnumeration(t *testing.T) {
 			t.Fatalf("%s: size %d, want %d in canonical form", s, s.Size(), n)
 		}
 	}
+
 	for range 300 {
 		a, inA := generate()
 		b, inB := generate()

@@ -23,10 +23,12 @@ func TestSignal(t *testing.T) {
 		if !s.Await(t.Context(), time.Hour, time.Second) || time.Since(start) != time.Second {
 			t.Errorf("a raised signal is seen after %s", time.Since(start))
 		}
+
 		start = time.Now()
 		if !s.Await(t.Context(), time.Minute, 0) || time.Since(start) != time.Minute {
 			t.Errorf("without another signal Await returned after %s", time.Since(start))
 		}
+
 		go func() {
 			time.Sleep(time.Second)
 			s.Raise()
@@ -35,6 +37,7 @@ func TestSignal(t *testing.T) {
 		if !s.Await(t.Context(), time.Minute, 0) || time.Since(start) != time.Second {
 			t.Errorf("one that is raised meanwhile is seen after %s", time.Since(start))
 		}
+
 		s.Raise()
 		s.Clear()
 		s.Clear() // never blocks, either
@@ -42,6 +45,7 @@ func TestSignal(t *testing.T) {
 		if !s.Await(t.Context(), time.Minute, 0) || time.Since(start) != time.Minute {
 			t.Errorf("a cleared signal fired after %s", time.Since(start))
 		}
+
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		if s.Await(ctx, time.Minute, 0) {

@@ -28,6 +28,7 @@ func TestMarshal(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	const want = `z:
   "n": 1.50
   big: 5

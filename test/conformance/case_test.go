@@ -89,6 +89,7 @@ func (c testCase) prepare(t *testing.T, mode Mode) *Rig {
 	if c.conf != "" {
 		r.Set("{" + c.conf + "}")
 	}
+
 	for name, config := range c.nads {
 		var notes map[string]string
 		if resource, ok := c.resources[name]; ok {
@@ -105,6 +106,7 @@ func (c testCase) prepare(t *testing.T, mode Mode) *Rig {
 	if c.noPod {
 		return r
 	}
+
 	more := map[string]any{}
 	if c.pod != "" {
 		if err := json.Unmarshal([]byte(c.pod), &more); err != nil {
@@ -197,6 +199,7 @@ func (s step) check(t *testing.T, r *Rig, c testCase, o Outcome) {
 			t.Errorf("%s returned %q, which lacks %q", s.verb, text, w)
 		}
 	}
+
 	if s.calls != nil && !slices.Equal(o.Names(), s.calls) {
 		t.Errorf("%s: delegates were called %q, want %q", s.verb, o.Names(), s.calls)
 	}
@@ -213,6 +216,7 @@ func (s step) check(t *testing.T, r *Rig, c testCase, o Outcome) {
 	if !strings.Contains(o.Stderr, s.warn) {
 		t.Errorf("%s: stderr %q lacks %q", s.verb, o.Stderr, s.warn)
 	}
+
 	if s.defaults != nil {
 		if diff := cmp.Diff(s.defaults, defaults(t, r)); diff != "" {
 			t.Errorf("%s: default routes (-want +got):\n%s", s.verb, diff)
@@ -332,6 +336,7 @@ func (s step) describe(t *testing.T, r *Rig, c testCase, o Outcome) string {
 	t.Helper()
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
+
 	if s.code != 0 {
 		line("code %d: `%s`", o.Error.Code, o.Error.Msg)
 		if o.Error.Details != "" {
@@ -357,6 +362,7 @@ func (s step) describe(t *testing.T, r *Rig, c testCase, o Outcome) string {
 	for _, d := range s.defaults {
 		line("route: `%s`", d)
 	}
+
 	if r.API == nil {
 		return b.String()
 	}

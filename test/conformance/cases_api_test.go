@@ -30,6 +30,7 @@ func apiFailures() []testCase {
 			}[variant],
 		}
 	}
+
 	refused := func(code cnierr.Code, words ...string) step {
 		return step{code: code, words: words, calls: []string{}, timesOut: code == cnierr.TryLater}
 	}
@@ -41,6 +42,7 @@ func apiFailures() []testCase {
 		return kubetest.Fault{Verb: "get", Resource: resource, Status: status}
 	}
 	once := func(f kubetest.Fault) kubetest.Fault { f.Times = 1; return f }
+
 	return []testCase{
 		fault("401", "get pods returns 401", get(pods, 401), refused(cnierr.Config, "pod default/pod-a", "401")),
 		fault("403", "get pods returns 403", get(pods, 403), refused(cnierr.Config, "pod default/pod-a", "403")),

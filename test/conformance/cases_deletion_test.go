@@ -27,6 +27,7 @@ func deletions() []testCase {
 			multus: "calls no plugin",
 		},
 	}
+
 	return append(twoCases, []testCase{
 		{
 			number: "B55", only: Kubeconfig, networks: new("neta"), steps: []step{add(ok1, "pb ADD net1"), {

@@ -34,10 +34,12 @@ func delegateInputs() []testCase {
 		verb: "ADD", calls: []string{ok1, "pb ADD net1", "pb ADD net2"},
 		gets: map[string]string{"pb ADD net1 deviceID": `"0000:03:02.0"`, "pb ADD net2 deviceID": `"0000:03:02.1"`},
 	}
+
 	b30 := device("B30", "", `{"0":["0000:03:02.0"],"1":["0000:03:02.1"]}`, "vf,vf,vf", withEvent(refused("ex.com/vf", "has 2 for 3 networks")))
 	b30.multus = "attaches the third without a device"
 	b32 := device("B32", "", `["0000:03:02.1","0000:03:02.0"]`, "vf,vf", two)
 	b32.multus = "cannot read the older form"
+
 	b35 := device("B35", "", `{"0":["0000:03:02.0"]}`, "vf", step{
 		verb: "ADD", calls: []string{ok1, "pb ADD net1"},
 		gets:   map[string]string{"pb ADD net1 runtimeConfig": `{"CNIDeviceInfoFile":"$DIR/devinfo/cni/default-vf-cid1_net1","deviceID":"0000:03:02.0"}`},
@@ -49,16 +51,20 @@ func delegateInputs() []testCase {
 		}
 	}})
 	b35.files["devinfo/dp/ex.com-vf-0000:03:02.0-device.json"] = infoOf0
+
 	unrequested := device("B30", "device not requested", `[]`, "vf", withEvent(refused("ex.com/vf", "has 0 for 1 networks")))
 	unrequested.files[checkpoint] = `{"Data":{"RegisteredDevices":{"ex.com/vf":["0000:03:02.0"]}}}`
 	unrequested.multus = "attaches without a device"
+
 	marker := device("B30", "scheduling-only resource", `[]`, "vf", step{
 		verb: "ADD", calls: []string{ok1, "pb ADD net1"}, gets: map[string]string{"pb ADD net1 deviceID": ""},
 	})
 	marker.resources["default/vf"] = "bridge.network.kubevirt.io/br2"
+
 	moved := device("B29", "devicePluginDir", `[]`, "vf,vf", two)
 	moved.conf, moved.multus = `"devicePluginDir":"$DIR/dp"`, "always reads /var/lib/kubelet/device-plugins"
 	moved.files = map[string]string{"dp/kubelet_internal_checkpoint": devicesOf(`{"0":["0000:03:02.0","0000:03:02.1"]}`)}
+
 	caps := map[string]string{"default/neta": `{"cniVersion":"1.0.0","type":"pb","capabilities":{"portMappings":true}}`}
 	return []testCase{
 		{

@@ -20,6 +20,7 @@ func failures() []testCase {
 		"default/netc": `{"cniVersion":"1.0.0","type":"pc"}`,
 	}
 	mirror := map[string]string{"kubernetes.io/config.source": "file", "kubernetes.io/config.hash": "static-1"}
+
 	return []testCase{
 		{
 			number: "B36", nads: failing, networks: new("neta,netf,netc"), steps: []step{{

@@ -32,13 +32,16 @@ func routeCases() []testCase {
 		}
 	}
 	both := []string{ok1, "pb ADD net1"}
+
 	b38 := route("B38", "", `["192.0.2.1"]`, step{
 		verb: "ADD", code: cnierr.Routes, words: []string{"default/neta", "default-route 192.0.2.1"}, event: "FailedAddInterface",
 		calls: []string{ok1, "pb ADD net1", "pb DEL net1", "pa DEL eth0"}, defaults: []string{eth4, eth6},
 	})
 	b38.multus = "an error without rollback"
+
 	b48 := route("B48", "", `["10.2.0.1"]`, step{verb: "ADD", calls: both, defaults: []string{net4, eth6}})
 	b48.multus = "eth0 keeps its default; older releases also lost the one of IPv6"
+
 	b49 := route("B49", "", `["10.2.0.1","fd02::1"]`, step{verb: "ADD", calls: both, defaults: []string{net4, net6}})
 	b49.steps = append(b49.steps, step{do: "strict is set", act: setStrict, verb: "CHECK", calls: []string{"pa CHECK eth0", "pb CHECK net1"}, defaults: []string{net4, net6}, also: func(t *testing.T, r *Rig, o Outcome) {
 		t.Helper()
@@ -53,11 +56,13 @@ func routeCases() []testCase {
 		}
 	}})
 	b49.multus = "eth0 keeps both"
+
 	b50 := route("B50", "", `[]`, step{
 		do: "pb installs a default of its own", act: func(r *Rig) { ownDefault(r.T, r.Netns) },
 		verb: "ADD", calls: both, defaults: []string{eth4, own, eth6},
 	})
 	b50.multus = "at times none is left"
+
 	all := []testCase{b38, b48, b49, b50}
 	twice := func(a, b string) *string {
 		return new(`[{"name":"neta","default-route":["` + a + `"]},{"name":"neta","default-route":["` + b + `"]}]`)

@@ -68,12 +68,14 @@ func naming() []testCase {
 			multus: "an unmarshal error, and no event",
 		},
 	}
+
 	for _, name := range []string{"abcdefghijklmnop", "x/y", "a:b", ".", ".."} {
 		all = append(all, testCase{
 			number: "B10", variant: `"` + name + `"`, networks: neta(`"interface":"` + name + `"`),
 			steps: []step{withEvent(refused(networks+"[0].interface", `"`+name+`"`))}, multus: "attaches the default network first",
 		})
 	}
+
 	return append(all, []testCase{
 		{
 			number: "B11", networks: new(`[{"name":"other/netb"}]`),
@@ -156,6 +158,7 @@ func isolation() []testCase {
 	}
 	files := map[string]string{"conf/20-f.conf": `{"cniVersion":"1.0.0","name":"fromfile","type":"pk"}`}
 	netk := map[string]string{"kube-system/netk": `{"cniVersion":"1.0.0","type":"pk","capabilities":{"mac":true,"ips":true}}`}
+
 	return []testCase{
 		{number: "B21", conf: on, namespace: "ns1", networks: new("other/netb"), steps: []step{withEvent(refused(networks+"[0]", `"other"`, `"ns1"`))}},
 		{number: "B21", variant: "default", conf: on, namespace: "ns1", networks: new("default/neta"), steps: []step{add(ok1, "pb ADD net1")}},

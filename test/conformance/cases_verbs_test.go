@@ -19,11 +19,13 @@ func verbs() []testCase {
 			steps: []step{{verb: "STATUS", code: cnierr.Unavailable, words: words, calls: []string{}}},
 		}
 	}
+
 	nothing := status("", `"delegates":null,"clusterNetwork":"nothing"`, "primary network", "nothing")
 	nothing.multus = "panics"
 	nothing.only = ""
 	readiness := status("readiness file absent", `"readinessindicatorfile":"$DIR/ready"`, "readinessindicatorfile", "$DIR/ready")
 	readiness.multus = "waits 45 s"
+
 	return []testCase{
 		{
 			number: "B61", nads: old, networks: new("neta,old"), steps: []step{

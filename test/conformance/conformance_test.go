@@ -33,6 +33,7 @@ const page = "README.md"
 func TestConformance(t *testing.T) {
 	kerneltest.Need(t) // the page includes the route cases
 	loopback(t)
+
 	var rows []row
 	whole := true
 	for _, s := range sections() {
@@ -50,6 +51,7 @@ func TestConformance(t *testing.T) {
 			rows = append(rows, r)
 		}
 	}
+
 	if !whole || flag.Lookup("test.run").Value.String() != "" && strings.Contains(flag.Lookup("test.run").Value.String(), "/") {
 		t.Log("skipping the page comparison, because some cases failed or were not run")
 		return
@@ -61,6 +63,7 @@ func TestConformance(t *testing.T) {
 		}
 		return
 	}
+
 	old, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)

@@ -88,6 +88,7 @@ func (d *disk) check(t *testing.T, verb string, n int, stays bool) {
 		}
 	}()
 	held := d.held(t)
+
 	switch {
 	case o.Status == 0 && verb == "ADD":
 		if len(held) != 3 {
@@ -111,6 +112,7 @@ func (d *disk) check(t *testing.T, verb string, n int, stays bool) {
 			t.Errorf("DEL failed on a full disk: %s", o.Stdout)
 		}
 	}
+
 	// With space available again, a DEL and the sweep in the next call clean up.
 	for range 2 {
 		if del := d.Call("DEL"); del.Status != 0 {
@@ -128,6 +130,7 @@ func TestSmallDisk(t *testing.T) {
 	const most = 40
 	page := os.Getpagesize()
 	failed := 0
+
 	for pages := 1; pages <= most; pages++ {
 		d := newDisk(t)
 		// Large networks make the record span several pages.
@@ -138,6 +141,7 @@ func TestSmallDisk(t *testing.T) {
 		must(t, os.Mkdir(d.At("state"), 0o700))
 		must(t, syscall.Mount("tmpfs", d.At("state"), "tmpfs", 0, fmt.Sprintf("size=%d,mode=0700", pages*page)))
 		t.Cleanup(func() { must(t, syscall.Unmount(d.At("state"), syscall.MNT_DETACH)) })
+
 		o := d.Call("ADD")
 		if o.Status != 0 {
 			failed++
@@ -149,6 +153,7 @@ func TestSmallDisk(t *testing.T) {
 				t.Errorf("%d pages: delegates hold %q", pages, held)
 			}
 		}
+
 		if del := d.Call("DEL"); del.Status != 0 {
 			t.Errorf("%d pages: DEL returned %s", pages, del.Stdout)
 		}
@@ -226,6 +231,7 @@ func (d *disk) trace(t *testing.T, verb string, fail func(ptrace.Call) syscall.E
 		defer f.Close()
 		files = append(files, f)
 	}
+
 	out, err := ptrace.Run(t.Context(), ptrace.Command{
 		Path:  cmd.Path,
 		Args:  cmd.Args,
@@ -240,6 +246,7 @@ func (d *disk) trace(t *testing.T, verb string, fail func(ptrace.Call) syscall.E
 	if !out.Status.Exited() {
 		t.Fatalf("%s: status %#x", verb, uint32(out.Status))
 	}
+
 	o := Outcome{Status: out.Status.ExitStatus(), Stdout: d.read(t, "stdout"), Stderr: d.read(t, "stderr")}
 	if o.Status != 0 {
 		if err := json.Unmarshal([]byte(o.Stdout), &o.Error); err != nil {

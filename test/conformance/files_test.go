@@ -141,6 +141,7 @@ func TestInsecureStateDir(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := plain(t)
 			c.make(t, r)
+
 			if o := r.Call("CHECK"); o.Status != 0 || !strings.Contains(o.Stderr, c.word) || len(o.Calls) > 0 {
 				t.Errorf("CHECK without strict must only warn: %+v", o)
 			}
@@ -156,6 +157,7 @@ func TestInsecureStateDir(t *testing.T) {
 					t.Errorf("%s called %q", verb, o.Names())
 				}
 			}
+
 			if entries, err := os.ReadDir(r.At("elsewhere")); err == nil && len(entries) > 0 {
 				t.Errorf("files were created in the symlink's target: %v", entries)
 			}
@@ -198,6 +200,7 @@ func TestLinksInStateDir(t *testing.T) {
 // and then continues.
 func TestNoFileInPlaceOfRecord(t *testing.T) {
 	const precious, record = "nobody's business\n", "state/attachments/cid1-eth0.jsonl"
+
 	for name, c := range map[string]struct {
 		put  func(r *Rig, path string) error
 		mode fs.FileMode
@@ -210,6 +213,7 @@ func TestNoFileInPlaceOfRecord(t *testing.T) {
 			r.Write("precious", precious)
 			must(t, os.MkdirAll(filepath.Dir(r.At(record)), 0o700))
 			must(t, c.put(r, r.At(record)))
+
 			o := r.Call("ADD")
 			if want := []string{"pa DEL eth0", "pa ADD eth0", "pb ADD net1"}; o.Error.Code != 0 || !slices.Equal(o.Names(), want) {
 				t.Errorf("ADD returned code %d %q and calls %q, want 0 and %q", o.Error.Code, o.Error.Msg, o.Names(), want)
@@ -227,6 +231,7 @@ func TestNoFileInPlaceOfRecord(t *testing.T) {
 			}) {
 				t.Errorf("the record is not in quarantine: %q", kept)
 			}
+
 			if o := r.Call("DEL"); o.Error.Code != 0 {
 				t.Errorf("DEL returned code %d %q", o.Error.Code, o.Error.Msg)
 			}
@@ -251,11 +256,13 @@ func TestFIFOs(t *testing.T) {
 			t.Errorf("missing warning: %s", o.Stderr)
 		}
 	})
+
 	t.Run("among manifests", func(t *testing.T) {
 		r := plain(t)
 		fifo(t, r, "manifests/00.yaml")
 		wantAdded(t, r.Call("ADD"), ok1, "pb ADD net1")
 	})
+
 	for name, c := range map[string]struct {
 		path, conf string
 		code       cnierr.Code
@@ -277,6 +284,7 @@ func TestFIFOs(t *testing.T) {
 			}
 		})
 	}
+
 	t.Run("checkpoint", func(t *testing.T) {
 		r := plain(t)
 		r.NAD("default/neta", vf, map[string]string{ResourceAnnotation: "ex.com/vf"})
@@ -284,6 +292,7 @@ func TestFIFOs(t *testing.T) {
 		fifo(t, r, checkpoint)
 		wantRefused(t, r, r.Call("ADD"), cnierr.TryLater, "kubelet_internal_checkpoint")
 	})
+
 	t.Run("device info", func(t *testing.T) {
 		r := plain(t)
 		r.NAD("default/neta", vf, map[string]string{ResourceAnnotation: "ex.com/vf"})
@@ -292,11 +301,13 @@ func TestFIFOs(t *testing.T) {
 		fifo(t, r, "devinfo/dp/ex.com-vf-0000:03:02.0-device.json")
 		wantRefused(t, r, r.Call("ADD"), cnierr.Config, "ex.com-vf-0000:03:02.0-device.json")
 	})
+
 	t.Run("scratch file of Multus", func(t *testing.T) {
 		r := New(t, Manifests)
 		fifo(t, r, "multus/cid1")
 		wantAdded(t, r.Call("DEL"), "pa DEL eth0")
 	})
+
 	t.Run("logFile", func(t *testing.T) {
 		r := plain(t)
 		fifo(t, r, "log")
@@ -307,6 +318,7 @@ func TestFIFOs(t *testing.T) {
 			t.Errorf("missing warning: %s", o.Stderr)
 		}
 	})
+
 	t.Run("readiness file", func(t *testing.T) {
 		r := plain(t)
 		fifo(t, r, "ready")

@@ -74,6 +74,7 @@ func wantAdded(t *testing.T, o Outcome, calls ...string) {
 func TestHostileAnnotations(t *testing.T) {
 	const size = 250 << 10
 	first := NetworksAnnotation + "[0]"
+
 	cases := map[string]struct{ text, words string }{
 		"accent":                {"néta", first},
 		"fullwidth":             {"ｎｅｔａ", first},
@@ -108,6 +109,7 @@ func TestHostileAnnotations(t *testing.T) {
 		"query in a name":       {`[{"name":"neta?x=y"}]`, first + ".name"},
 		"percent in a name":     {`[{"name":"neta%2f.."}]`, first + ".name"},
 	}
+
 	both(t, func(t *testing.T, r *Rig) {
 		t.Helper()
 		for name, c := range cases {
@@ -209,6 +211,7 @@ func TestDotsInNames(t *testing.T) {
 	nad := func(text string) change {
 		return func(r *Rig) []string { r.NAD("default/neta", text, nil); return nil }
 	}
+
 	for name, c := range map[string]struct {
 		change
 		code  cnierr.Code // 0 accepts Config or TryLater: a manifests directory reports an unknown pod
@@ -285,6 +288,7 @@ func TestHostileNADs(t *testing.T) {
 		"control as name":  `{"cniVersion":"1.0.0","name":"a\u0007b","type":"pb"}`,
 		"HTML":             `<html><body>{"type":"pb"}</body></html>`,
 	}
+
 	both(t, func(t *testing.T, r *Rig) {
 		t.Helper()
 		withNetworks(r, "neta")

@@ -102,6 +102,7 @@ func (c testCase) input() []string {
 		}
 		all = append(all, what+" `"+text+"`")
 	}
+
 	if c.conf != "" {
 		line("configuration", "{"+c.conf+"}")
 	}
@@ -118,6 +119,7 @@ func (c testCase) input() []string {
 	if c.objects != "" {
 		line("objects", oneLine(c.objects))
 	}
+
 	switch {
 	case c.noPod:
 		all = append(all, "no pod")

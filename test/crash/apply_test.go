@@ -199,6 +199,7 @@ func applyScenarios() []scenario {
 		}})
 	}
 	lost := []string{"ADD", gone}
+
 	return []scenario{
 		{name: "attach then apply", setup: attach, before: change, kill: applied, after: []string{applied, "CHECK", "DEL"}, killEvery: 5},
 		{name: "attach then DEL", setup: attach, before: change, kill: applied, after: []string{"DEL"}, killEvery: 7},

@@ -94,6 +94,7 @@ func scenarios() []scenario {
 		{name: "GC then GC", setup: healthy, before: []string{"ADD"}, kill: "GC", after: []string{"GC"}, killEvery: 8},
 		{name: "GC then DEL", setup: healthy, before: []string{"ADD"}, kill: "GC", after: []string{"DEL"}, killEvery: 8},
 	}
+
 	all = append(all, scenario{
 		name: "DEL after a killed ADD then DEL", kill: "DEL", before: []string{killedADD}, after: []string{"DEL"}, killEvery: 4,
 		setup: func(t *testing.T, tl tools) *fixture {
@@ -115,6 +116,7 @@ func scenarios() []scenario {
 		},
 		from: lastClone, stall: stall,
 	})
+
 	for _, kind := range []string{primaryPlugin, netaPlugin, netbPlugin} {
 		asleep := func(t *testing.T, tl tools) *fixture {
 			t.Helper()
@@ -211,6 +213,7 @@ func (sc scenario) run(t *testing.T, tl tools, shift int, killed *atomic.Int64) 
 	}
 	calls := whole.Calls
 	f.complete(t, "DEL") // also kills a sleeping delegate
+
 	first := 1
 	step := sc.killEvery
 	if sc.from != nil {
@@ -230,6 +233,7 @@ func (sc scenario) run(t *testing.T, tl tools, shift int, killed *atomic.Int64) 
 	if sc.stall > 0 {
 		shift = points - 1 // include the last point, when the delegate is running
 	}
+
 	for i := shift % min(stride(), points); i < points; i += stride() {
 		n := first + i*step
 		t.Run(strconv.Itoa(n), func(t *testing.T) {
@@ -243,6 +247,7 @@ func (sc scenario) run(t *testing.T, tl tools, shift int, killed *atomic.Int64) 
 func (sc scenario) prepare(t *testing.T, tl tools) *fixture {
 	t.Helper()
 	f := sc.setup(t, tl)
+
 	for _, step := range sc.before {
 		switch step {
 		case newNetns:
@@ -285,6 +290,7 @@ func (sc scenario) point(t *testing.T, tl tools, n int, fresh bool, killed *atom
 	if a.Status.Signaled() {
 		killed.Add(1)
 	}
+
 	record := f.record(t)
 	defer func() {
 		if t.Failed() {
@@ -299,6 +305,7 @@ func (sc scenario) point(t *testing.T, tl tools, n int, fresh bool, killed *atom
 	if sc.kill == applied {
 		f.untouched(t)
 	}
+
 	for _, verb := range sc.after {
 		if verb == revertAnnotation {
 			f.plug.ask(f.plug.before)
@@ -314,6 +321,7 @@ func (sc scenario) point(t *testing.T, tl tools, n int, fresh bool, killed *atom
 		}
 	}
 	f.nothingLeft(t)
+
 	// A new ADD must work. Checking that doubles the cost, so only some kill points do.
 	if !fresh || f.plug != nil {
 		return

@@ -87,6 +87,7 @@ func TestCrashOfGroupDeletion(t *testing.T) {
 func TestCrashOfRepair(t *testing.T) {
 	tl, h := newReal(t)
 	plain := macvlans(t, h)
+
 	setup := func(t *testing.T, tl tools) *fixture {
 		t.Helper()
 		f := plain(t, tl)
@@ -112,6 +113,7 @@ func TestCrashOfRepair(t *testing.T) {
 		}
 		return f
 	}
+
 	lost := []string{"ADD", loseLink}
 	runScenarios(t, tl, []scenario{
 		{name: "repair then repair", setup: setup, before: lost, kill: repaired, after: []string{repaired, "CHECK", "DEL"}, killEvery: 5, from: firstNetlink},

@@ -90,6 +90,7 @@ func TestCrashOfRoutes(t *testing.T) {
 	var bridges atomic.Int64
 	const none, two, three = "", `[{"name":"neta","interface":"two","default-route":["10.78.0.1"]}]`,
 		`[{"name":"netb","interface":"three","default-route":["10.79.0.1"]}]`
+
 	routed := func(was, is string) func(t *testing.T, tl tools) *fixture {
 		return func(t *testing.T, tl tools) *fixture {
 			t.Helper()
@@ -108,6 +109,7 @@ func TestCrashOfRoutes(t *testing.T) {
 			}
 			f.startAgent(t, was, is)
 			f.plug.real = true
+
 			f.present = func(t *testing.T, f *fixture) {
 				t.Helper()
 				links, route := []string{"eth0", "lo"}, "10.77.0.1 eth0"
@@ -127,6 +129,7 @@ func TestCrashOfRoutes(t *testing.T) {
 			return f
 		}
 	}
+
 	change := []string{"ADD", editAnnotation}
 	again := []string{applied, "CHECK", "DEL"}
 	back := append([]string{revertAnnotation}, again...)
@@ -185,6 +188,7 @@ func realPlugins(t *testing.T, tl tools, h *kernel.Netns, bridge string) *fixtur
 		pod = kerneltest.Netns(t)
 		f.netns = pod.Path()
 	})
+
 	conf := func(name, subnet string, more map[string]any) map[string]any {
 		more["cniVersion"] = "1.1.0"
 		more["name"] = name
@@ -200,6 +204,7 @@ func realPlugins(t *testing.T, tl tools, h *kernel.Netns, bridge string) *fixtur
 		conf("netb", "10.79.0.0/24", map[string]any{"type": "macvlan", "master": uplink}),
 	)
 	removeBridge(t, h, bridge)
+
 	f.present = func(t *testing.T, f *fixture) {
 		t.Helper()
 		if got, want := linkNames(t, pod), []string{"eth0", "lo", "net1", "net2"}; !slices.Equal(got, want) {

@@ -149,6 +149,7 @@ func generate(t *testing.T, r *rand.Rand) *vm {
 		}
 		return ips
 	}
+
 	names := []string{"default", "red", "green", "blue", "grey"}
 	for i, pick := range r.Perm(len(names))[:1+r.IntN(len(names))] {
 		name, primary := names[pick], pick == 0
@@ -185,6 +186,7 @@ func generate(t *testing.T, r *rand.Rand) *vm {
 			v.guest(fmt.Sprint("eth", i), mac(i), some(i, "fd20:%d::7", "10.%d.0.5", "192.168.%d.7", "fd10:%d::5", "169.254.0.%d", "fe80::%d")...)
 		}
 	}
+
 	for i := range r.IntN(vmistatus.MaxGuestOnly + 1) {
 		v.guest(fmt.Sprint("br", i), mac(100+i), some(i, "172.17.%d.1", "fd30:%d::1", "fe80::b:%d")...)
 	}
@@ -213,6 +215,7 @@ func TestUpdateFromPodMatchesKubeVirt(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		v := generate(t, r)
 		v.vmi.Status.Interfaces, _ = v.merge()
+
 		generated, err := annotations.NewGenerator(clusterConfig{}).Generate(&v.vmi)
 		if err != nil {
 			t.Fatal(err)
@@ -230,6 +233,7 @@ func TestUpdateFromPodMatchesKubeVirt(t *testing.T) {
 		status, _ := json.Marshal(attached)
 		pod := &corev1.Pod{}
 		pod.Annotations = map[string]string{vmistatus.NetworkStatusAnnotation: string(status)}
+
 		ours, err := vmistatus.FromPodStatus(&v.vmi, pod)
 		if err != nil {
 			t.Fatal(err)
@@ -366,6 +370,7 @@ func TestIntendedDifferences(t *testing.T) {
 			v.network("lan")
 			v.nic("lan", mac(1))
 			c.setup(v)
+
 			theirs, ours := v.merge()
 			if got := summary(theirs); got != c.theirs {
 				t.Errorf("KubeVirt: got %q, want %q", got, c.theirs)

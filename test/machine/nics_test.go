@@ -40,6 +40,7 @@ func openNICs(t *testing.T, vfs int) *nics {
 	must(t, err)
 	t.Cleanup(func() { must(t, m.Close()) })
 	c := &nics{Host: m, t: t}
+
 	all, err := m.Functions()
 	must(t, err)
 	for _, f := range all {
@@ -50,6 +51,7 @@ func openNICs(t *testing.T, vfs int) *nics {
 	if len(c.pfs) != 2 {
 		t.Fatalf("PFs = %v, want two", c.pfs)
 	}
+
 	for i, pf := range c.pfs {
 		must(t, c.SetUp(host, c.link(pf).Index, true))
 		must(t, c.SetNumVFs(pf, 0))

@@ -20,6 +20,7 @@ func TestVirtualFunctions(t *testing.T) {
 		return n.ipam("net-vf", "10.78.0.0/24", conf)
 	}
 	const resource = "example.com/vf"
+
 	for name, give := range map[string]func(n *node, i int, network string, vf pci.Addr) (selection string){
 		"pciBusID in the network's configuration": func(n *node, _ int, network string, vf pci.Addr) string {
 			n.nad(network, hostDevice(n, map[string]any{"pciBusID": vf}), "")
@@ -45,6 +46,7 @@ func TestVirtualFunctions(t *testing.T) {
 			n := newNode(t, t.TempDir())
 			before := c.snapshot()
 			vfs := c.vfs()
+
 			var pods []pod
 			for i, network := range []string{"here", "there"} {
 				at := c.link(vfs[i])
@@ -58,6 +60,7 @@ func TestVirtualFunctions(t *testing.T) {
 			exchangePackets(t, "net1", pods...)
 			must(t, n.strictCheck(pods[0]))
 			n.checkDetectsLostAddress(pods[0], "net1")
+
 			for _, p := range pods {
 				n.ok("DEL", p)
 			}

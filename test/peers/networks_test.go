@@ -139,6 +139,7 @@ func (r *row) confOn(vlan int) conf {
 // confOf also prepares the links that the NAD needs.
 func (r *row) confOf(kind nadKind) conf {
 	c := r.confOn(10)
+
 	switch kind {
 	case byHostLink:
 		c.Bridge = ""

@@ -96,6 +96,7 @@ func (r *row) newPod(namespace, name, app string, last int, s spec) *pod {
 	p := &pod{r: r, netns: newNetns(r.t), conf: r.confOf(s.nad)}
 	p.ips[0] = netip.MustParseAddr(fmt.Sprintf("10.%d.0.%d", r.number, last))
 	p.ips[1] = netip.MustParseAddr(fmt.Sprintf("fd00:%d::%d", r.number, last))
+
 	nadNamespace := "x"
 	if s.nad != "" {
 		nadNamespace = "y"
@@ -103,6 +104,7 @@ func (r *row) newPod(namespace, name, app string, last int, s spec) *pod {
 	r.putNAD(nadNamespace, r.name("net"), p.conf)
 	p.network = nadNamespace + "/" + r.name("net")
 	p.conf.RuntimeConfig.IPs = []string{p.ips[0].String() + "/24", p.ips[1].String() + "/64"}
+
 	p.object.Kind = "Pod"
 	p.object.ObjectMeta = metav1.ObjectMeta{Namespace: namespace, Name: r.name(name), Labels: map[string]string{"app": r.name(app)}}
 	p.object.UID = types.UID("uid-" + p.object.Name)
@@ -110,6 +112,7 @@ func (r *row) newPod(namespace, name, app string, last int, s spec) *pod {
 	p.object.Annotations = map[string]string{
 		networksAnnotation: fmt.Sprintf(`[{"namespace": %q, "name": %q, "ips": %s}]`, nadNamespace, r.name("net"), encode(r.t, p.conf.RuntimeConfig.IPs)),
 	}
+
 	if p.start(s.state) {
 		p.change(s.state)
 	}
@@ -159,6 +162,7 @@ func (p *pod) start(s state) bool {
 
 func (p *pod) change(s state) {
 	r := p.r
+
 	switch s {
 	case idle:
 		p.loseSandbox()

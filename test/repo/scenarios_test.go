@@ -43,6 +43,7 @@ func TestEveryScenarioRunsWhereItsNeedsAreMet(t *testing.T) {
 		"make e2e-full": labRuns(t, "make e2e-full"),
 		".ci/full":      labRuns(t, `eval "$(grep -Eo '^changes=.*|make e2e-full-[^;]*' .ci/full)"`),
 	}
+
 	scenarios := 0
 	for path, text := range sources(t, "_test.go") {
 		if !below(path, "test/lab/e2e") {
@@ -67,6 +68,7 @@ func TestEveryScenarioRunsWhereItsNeedsAreMet(t *testing.T) {
 			t.Errorf("%s: needs must be the first line of a scenario, or the Makefile does not see it", path)
 		}
 	}
+
 	if scenarios == 0 {
 		t.Error("found no scenario")
 	}

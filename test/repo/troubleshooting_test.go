@@ -24,6 +24,7 @@ import (
 func stringConstants(t *testing.T) []string {
 	t.Helper()
 	verb := regexp.MustCompile(`%[+#]?[a-zA-Z]`)
+
 	var all []string
 	for _, root := range []string{"internal", "cmd", "vmistatus", "api"} {
 		err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
@@ -84,6 +85,7 @@ func TestTroubleshooting(t *testing.T) {
 	}
 	quoted := regexp.MustCompile("^\\| `([^`]+)` \\| .+ \\| .+ \\|$")
 	command := regexp.MustCompile(`weft (get [a-z]+|doctor|explain pod|top)`)
+
 	messages := 0
 	for i, part := range strings.Split(string(page), "\n## ") {
 		heading, body, _ := strings.Cut(part, "\n")
@@ -113,6 +115,7 @@ func TestTroubleshooting(t *testing.T) {
 			}
 		}
 	}
+
 	if messages == 0 {
 		t.Error("the page quotes no messages")
 	}

@@ -190,6 +190,7 @@ func admit(t *testing.T, documents []string) (all []string) {
 	t.Helper()
 	suffix := regexp.MustCompile(`\[([a-z-]+)\]$`)
 	kinds := webhook.Kinds{Pods: true, Claims: true}
+
 	for _, document := range documents {
 		raw := must(yaml.YAMLToJSON([]byte(document)))
 		var meta metav1.TypeMeta
@@ -202,12 +203,14 @@ func admit(t *testing.T, documents []string) (all []string) {
 			Operation: admissionv1.Create,
 			Object:    runtime.RawExtension{Raw: raw},
 		}
+
 		v := must(webhook.Validate(req, kinds))
 		for severity, messages := range map[rule.Severity][]string{rule.Fault: v.Errors, rule.Warning: v.Warnings} {
 			for _, message := range messages {
 				all = append(all, verdict(severity, rule.ID(suffix.FindStringSubmatch(message)[1])))
 			}
 		}
+
 		req.Operation = admissionv1.Update
 		req.OldObject.Raw = raw
 		req.Object.Raw = must(yaml.YAMLToJSON([]byte(strings.Replace(document, "metadata: {", "metadata: {labels: {a: b}, ", 1))))

@@ -27,6 +27,7 @@ func TestNodesAddressesAreAvoidedOnlyOnTheirSegment(t *testing.T) {
 		{Name: "br0-pods", Index: 8, Lower: 4, Kind: "macvlan", Addrs: has("10.3.0.2/24")},
 	}
 	const lan, all = "10.0.0.0/24", "10.0.0.2,10.0.0.4,10.0.0.200"
+
 	for name, tt := range map[string]struct{ plugin, annotation, subnet, want string }{
 		"the nodes' LAN":        {`"macvlan","master":"eth0"`, "", lan, all},
 		"a part of it":          {`"macvlan","master":"eth0"`, "", "10.0.0.192/26", "10.0.0.200"},
@@ -59,6 +60,7 @@ func TestNodesAddressesAreAvoidedOnlyOnTheirSegment(t *testing.T) {
 			}
 			return ipam.Set{ipam.Span(has("10.0.0.200/32")[0]), ipam.Span(has("fd00::9/128")[0])}, nil
 		}
+
 		subnet := netip.MustParsePrefix(tt.subnet)
 		avoid, err := n.on(t.Context(), "ns/lan", ipam.Range{Subnet: subnet})
 		if got := avoid.Intersect(ipam.Set{ipam.Span(subnet)}).String(); got != tt.want || err != nil {
@@ -74,6 +76,7 @@ func TestAddressMovesWithItsNIC(t *testing.T) {
 		{Name: "eth1", MAC: []byte{2, 0, 0, 0, 0, 0xa}, PCI: "0000:00:06.0", Addrs: []netip.Prefix{netip.PrefixFrom(own, 24)}},
 		{Name: "eth2", PCI: "0000:00:07.0"},
 	}
+
 	for _, tt := range []struct {
 		plugin  string
 		last    netip.Addr

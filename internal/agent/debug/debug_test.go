@@ -194,6 +194,7 @@ func TestExplain(t *testing.T) {
 	none := func(faults ...Fault) Plan {
 		return Plan{Decisions: []plan.Decision{}, Attachments: []Planned{}, Faults: faults, Warnings: []cnierr.Warning{}}
 	}
+
 	for name, test := range map[string]struct {
 		out  plan.Output
 		err  error
@@ -214,8 +215,10 @@ func TestExplain(t *testing.T) {
 				}
 				return test.out, test.err
 			}}, nil)
+
 			got, err := client.Explain(t.Context(), "default", "web")
 			check(t, "plan", got, err, &PlanAnswer{Head: Head{Version: 1, Node: "n1", Now: now}, Plan: test.want})
+
 			if _, err := client.Explain(t.Context(), "default", "db"); !errors.Is(err, ErrNoPod) {
 				t.Errorf("another pod: %v, want ErrNoPod", err)
 			}

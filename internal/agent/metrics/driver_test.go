@@ -23,6 +23,7 @@ func TestDriverScrape(t *testing.T) {
 		return []debug.DeviceCount{{Manager: "sr-iov", State: "free", Count: 3}, {Manager: "sr-iov", Pool: "fast", State: "prepared", Count: 1}}
 	})
 	failure := errors.New("x")
+
 	d.Call("prepare", 20*time.Millisecond, nil)
 	d.Call("prepare", 10*time.Millisecond, failure)
 	d.Published(map[string]int{"gone": 1}, true, time.Millisecond, nil)
@@ -35,6 +36,7 @@ func TestDriverScrape(t *testing.T) {
 	d.Registered(true)
 	d.Runtime(true)
 	d.WithoutDevice()
+
 	got := slices.DeleteFunc(own(t, m), func(line string) bool { return slices.Contains(plain, line) })
 	got = slices.DeleteFunc(got, func(line string) bool { return strings.HasPrefix(line, "weft_lane_wait") })
 	want := strings.Split(strings.TrimSpace(`

@@ -70,6 +70,7 @@ func TestScrape(t *testing.T) {
 	m.Planned("plan", 0, time.Millisecond)
 	m.Planned("plan", 11, time.Millisecond)
 	m.DeviceLookup("get", "exhausted", time.Millisecond)
+
 	want := strings.Split(strings.TrimSpace(`
 weft_apiserver_requests_total{resource="pods",verb="watch"} 1
 weft_apiserver_requests_total{resource="pods/status",verb="patch"} 6
@@ -106,6 +107,7 @@ weft_unattached_pods 6`), "\n")
 	if d := cmp.Diff(want, own(t, m)); d != "" {
 		t.Error(d)
 	}
+
 	families, err := m.registry.Gather()
 	if err != nil {
 		t.Fatal(err)

@@ -31,6 +31,7 @@ func TestClaimConflict(t *testing.T) {
 	of := func(pod types.UID, claim string) device.Allocation {
 		return device.Allocation{PodUID: pod, Claim: types.NamespacedName{Namespace: "default", Name: claim}}
 	}
+
 	for _, c := range []struct {
 		name     string
 		prepared []device.Allocation

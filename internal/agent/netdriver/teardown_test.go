@@ -103,33 +103,40 @@ func TestTeardown(t *testing.T) {
 				t.Errorf("%s: detached %q, want %q", step, got, want)
 			}
 		}
+
 		records.set(sandboxRecord("a", false), sandboxRecord("b", false))
 		expect("both live")
+
 		records.set(sandboxRecord("a", true), sandboxRecord("b", false))
 		records.set(sandboxRecord("a", true), sandboxRecord("b", false))
 		expect("a is being undone", "a")
 		records.set(sandboxRecord("b", false))
 		expect("a is gone", "a")
+
 		records.mu.Lock()
 		records.now = []*recordwatch.Sandbox{sandboxRecord("b", false)}
 		records.mu.Unlock()
 		records.set()
 		expect("b was added again meanwhile", "a")
+
 		records.mu.Lock()
 		records.now = nil
 		records.mu.Unlock()
 		records.set(sandboxRecord("b", false))
 		expect("b lives", "a")
+
 		h.mu.Lock()
 		h.err = errors.New("busy")
 		h.mu.Unlock()
 		records.set()
 		expect("detaching b fails", "a")
+
 		h.mu.Lock()
 		h.err = nil
 		h.mu.Unlock()
 		time.Sleep(detachPause)
 		expect("detaching b is retried", "a", "b")
+
 		cancel()
 		if len(e.seen) > 0 {
 			t.Errorf("%d pods are still tracked", len(e.seen))

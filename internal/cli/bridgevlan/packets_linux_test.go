@@ -171,6 +171,7 @@ func (n *node) wantTraffic(t *testing.T, pods [2]host, reaches, hears string) {
 	if _, err := net.InterfaceByName("br1.20"); err == nil {
 		hosts["node"] = host{nodeNetns, "br1.20"}
 	}
+
 	pod := pods[0].listen(t)
 	conns := map[string]*net.UDPConn{}
 	defer pod.Close()
@@ -178,6 +179,7 @@ func (n *node) wantTraffic(t *testing.T, pods [2]host, reaches, hears string) {
 		conns[name] = h.listen(t)
 		defer conns[name].Close()
 	}
+
 	const self, minRounds = "self", 3
 	everyone := netip.AddrPortFrom(netip.MustParseAddr("255.255.255.255"), port)
 	reached := map[string]bool{}
@@ -197,6 +199,7 @@ func (n *node) wantTraffic(t *testing.T, pods [2]host, reaches, hears string) {
 		}
 		delete(heard, self) // the kernel loops a broadcast back
 		rounds++
+
 		got := fmt.Sprint(slices.Sorted(maps.Keys(reached)), slices.Sorted(maps.Keys(heard)))
 		want := fmt.Sprint(slices.Sorted(strings.FieldsSeq(reaches)), slices.Sorted(strings.FieldsSeq(reaches+" "+hears)))
 		if got != want || rounds < minRounds {
@@ -277,8 +280,10 @@ func TestReportOfAllVLANsIsSmall(t *testing.T) {
 			t.Errorf("the bridge's report has %d bytes, want at most %d: %s", len(text), limit, text)
 		}
 	}
+
 	run(t, nodeNetns, filtering+nic)
 	attach(t, `"vlanTrunk":[{"id":4093}]`, 0) // a pod's port is no uplink
+
 	var everySecond strings.Builder
 	for id := 2; id <= facts.MaxVLAN; id += 2 {
 		fmt.Fprintln(&everySecond, "vlan add dev up1 vid", id)
@@ -291,10 +296,12 @@ func TestReportOfAllVLANsIsSmall(t *testing.T) {
 	n.awaitVerdict(t, `"vlan":4094`, false)
 	n.awaitVerdict(t, `"vlan":4093`, true)
 	wantSmall()
+
 	run(t, nodeNetns, "bridge vlan add dev up1 vid 2-4094")
 	n.awaitVerdict(t, `"vlan":4093`, false)
 	n.awaitVerdict(t, `"vlan":2001`, false)
 	wantSmall()
+
 	run(t, nodeNetns, "bridge vlan delete dev up1 vid 2001")
 	n.awaitVerdict(t, `"vlan":2001`, true)
 }

@@ -71,6 +71,7 @@ func rows() []row {
 	}
 	withoutDefault := vlans{Filtering: true, Carried: set(1), NIC: true, PVIDs: one}
 	add20 := cure{says: "bridge vlan add dev LINK vid 20;", run: list20, reaches: "pod vlan20"}
+
 	return []row{
 		{
 			name: "off, NIC uplink", setup: plain + nic, config: vlan20, vlans: unfiltered, reaches: "pod untagged",

@@ -52,11 +52,13 @@ func TestCRDs(t *testing.T) {
 	older := func(version, rest string) string {
 		return "metadata: {name: " + nodes + ".cilium.io}\nspec: {versions: [{name: " + version + ", served: true, " + rest + "}]}\n"
 	}
+
 	h := doctortest.NewHost(t)
 	for _, name := range []string{"vlan", "static"} {
 		h.Program(name)
 	}
 	const wantFinding = "info definitions: " + nodes + ".cilium.io has no status.conditions, so configuration errors appear only as events"
+
 	for _, c := range []struct {
 		name   string
 		have   []string
@@ -76,6 +78,7 @@ func TestCRDs(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			report := Node(t.Context(), Options{Root: h.Dir, Version: version, Now: at, API: doctortest.ServeAPI(t, listCRDs(c.have, c.denied), doctortest.AllowAll)})
+
 			var got []string
 			for _, check := range report.Checks {
 				if check.Check == checks.Definitions {

@@ -25,6 +25,7 @@ func TestRunningVMs(t *testing.T) {
 		routed     = `"type":"weft-ipam","range":"192.0.2.10-192.0.2.99/24","gateway":"192.0.2.1","routes":[{"dst":"0.0.0.0/0"}]`
 		podNetwork = "{name: default, pod: {}}, "
 	)
+
 	for name, c := range map[string]struct {
 		ipam, networks string
 		want           []rule.ID
@@ -38,6 +39,7 @@ func TestRunningVMs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var got []rule.ID
 		for _, check := range report.Checks {
 			if check.Rule != "" && check.Result == ResultWarn && check.Check == checks.Pods {

@@ -45,10 +45,12 @@ func TestPermissionsMatchManifests(t *testing.T) {
 			}
 		}
 	}
+
 	var got []string
 	for _, a := range agentPermissions() {
 		got = append(got, a.String())
 	}
+
 	slices.Sort(got)
 	slices.Sort(want)
 	if !slices.Equal(got, want) {

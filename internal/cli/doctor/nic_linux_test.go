@@ -57,10 +57,12 @@ func TestDescribeNIC(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(driver, "version"), []byte("5.6.0-k\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	n, err := doctor.DescribeNIC(c, sysfs, "ens1f0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := &doctor.NIC{
 		Interface:     "ens1f0",
 		PCIAddress:    "0000:03:00.0",
@@ -87,6 +89,7 @@ func TestDescribeNIC(t *testing.T) {
 	if n.Kernel == "" || n.VFs[0].MAC == "" || n.VFs[0].Driver == "" {
 		t.Errorf("report %+v", n)
 	}
+
 	var text bytes.Buffer
 	if err := n.WriteTable(&text); err != nil {
 		t.Fatal(err)

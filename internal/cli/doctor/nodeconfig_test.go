@@ -28,6 +28,7 @@ func TestExplainNodeConfig(t *testing.T) {
 		byAll = `{"metadata":{"name":"n1","labels":{"app.kubernetes.io/managed-by":"weft-operator"},"annotations":{"networkdriver.cilium.io/cluster-config":"all"}},"spec":{}}`
 		hand  = `{"metadata":{"name":"n1"},"spec":{}}`
 	)
+
 	for name, c := range map[string]struct {
 		api  selected
 		want []string

@@ -58,6 +58,7 @@ func TestWebhookIsBlamedOnlyAfterAFailedDial(t *testing.T) {
 			fmt.Fprintf(w, `{"kind":"Status","code":%d,"message":%q}`, c.code, c.message)
 		}))
 		t.Cleanup(server.Close)
+
 		d := &ClusterDoctor{Report: NewReport(), api: rest.New(&rest.Config{Server: &url.URL{Scheme: "http", Host: server.Listener.Addr().String()}})}
 		t.Cleanup(d.api.Close)
 		patience := eventually.Timeout
@@ -65,6 +66,7 @@ func TestWebhookIsBlamedOnlyAfterAFailedDial(t *testing.T) {
 			patience = 50 * time.Millisecond
 		}
 		d.checkWebhook(t.Context(), "weft", "operator", patience)
+
 		if (len(d.Checks) > 0) != c.warns || (len(d.Unseen) > 0) != c.unknown || d.Faulty() {
 			t.Errorf("%+v: got %+v, and not checked: %q", c, d.Checks, d.Unseen)
 		}

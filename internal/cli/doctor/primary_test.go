@@ -18,6 +18,7 @@ func TestCiliumOnANodeWithABridge(t *testing.T) {
 		onBridge = `"bridges": {"br1": true}, "addresses": {"br1": ["192.0.2.10"]}`
 	)
 	node := strings.Replace(doctortest.ReadyNode, "status: {", "status: {addresses: [{type: InternalIP, address: 192.0.2.10}], ", 1)
+
 	for name, c := range map[string]struct {
 		settings, report string
 		want             []string
@@ -53,6 +54,7 @@ func TestCalicoWouldAdoptABridge(t *testing.T) {
 	)
 	variable := func(fields string) []string { return []string{"env: [", "env: [{name: " + fields + "}, "} }
 	ipv6 := []string{"10.10.0.0/16", "fd00::/64"}
+
 	for name, c := range map[string]struct {
 		edits []string
 		warns bool

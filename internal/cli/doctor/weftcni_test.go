@@ -108,6 +108,7 @@ func TestNodeWhoseRuntimeCannotFindWeftCNI(t *testing.T) {
 func TestContainerdPluginDirectory(t *testing.T) {
 	const debian = "[plugins.\"io.containerd.grpc.v1.cri\".cni]\n  bin_dir = \"/usr/lib/cni\"\n"
 	const elsewhere = " weft-cni: containerd looks for plugins in /usr/lib/cni, but weft-cni is in /opt/cni/bin"
+
 	for name, c := range map[string]struct {
 		config, want string
 		edit         func(*doctortest.Host)
@@ -127,7 +128,9 @@ func TestContainerdPluginDirectory(t *testing.T) {
 			if c.edit != nil {
 				c.edit(h)
 			}
+
 			report := Node(t.Context(), Options{Root: h.Dir, Version: version, Now: at})
+
 			if c.want == "" {
 				doctortest.Expect(t, report)
 				return

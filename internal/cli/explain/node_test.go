@@ -83,6 +83,7 @@ func TestRuntimeCannotFindWeftCNI(t *testing.T) {
 	agent := agentWith("True", `"binDir": "/opt/cni/bin", "plugins": ["bridge", "weft-cni"]`)
 	lost := agentWith("True", `"binDir": "/opt/cni/bin", "plugins": ["bridge"], "problems": ["weft-cni is missing"]`)
 	tainted := unscheduledApp("", "0/1 nodes are available: 1 node(s) had untolerated taint(s).")
+
 	for name, c := range map[string]diagnosisCase{
 		"removed":         {objects: []string{app, ready, lost, failed(unfound("/opt/cni/bin"))}, says: reinstall},
 		"expired events":  {objects: []string{app, ready, lost}, says: reinstall},

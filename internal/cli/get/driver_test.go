@@ -82,6 +82,7 @@ func TestDriverFromAPIServer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for what, c := range map[string]struct{ got, want string }{
 		"devices": {table(t, devices.Value.(*DeviceList)), `NODE POOL NAME MANAGER CLAIM
 n1 fast a sr-iov other/nic
@@ -93,6 +94,7 @@ web nic p n1 fast b yes sriov0`},
 			t.Errorf("%s (-want +got):\n%s", what, d)
 		}
 	}
+
 	got := map[string]string{}
 	for _, c := range configs.Configs {
 		got[c.Node] = strings.Join([]string{c.Accepted, c.Ready, strings.Join(c.Managers, ","), c.Cluster, c.Problem}, "|")

@@ -40,6 +40,7 @@ func TestVMIRemarks(t *testing.T) {
 		Differs: []string{"default: the status lacks it"},
 	}
 	list := &VMIList{VMIs: []snapshot.VM{m}, Unseen: Truncated(2, "VMI")}
+
 	var narrow, wide, explained strings.Builder
 	e, err := list.Explain("ns/web")
 	if err != nil {
@@ -50,6 +51,7 @@ func TestVMIRemarks(t *testing.T) {
 			t.Error(err)
 		}
 	}
+
 	const remark = "ns/web: status differs: default: the status lacks it"
 	if strings.Contains(narrow.String(), remark) || !strings.Contains(wide.String(), remark) || !strings.Contains(explained.String(), remark) {
 		t.Errorf("narrow:\n%s\nwide:\n%s\nexplained:\n%s", &narrow, &wide, &explained)
@@ -74,6 +76,7 @@ func TestVMIsOfServer(t *testing.T) {
 		`{"metadata":{"namespace":"web","name":"torn"},"status":{"interfaces":"none"}}`,
 		`{"metadata":{"namespace":"other","name":"a"}}`,
 	}}
+
 	list, err := VMIs(t.Context(), api, "web", "")
 	if err != nil {
 		t.Fatal(err)
@@ -81,6 +84,7 @@ func TestVMIsOfServer(t *testing.T) {
 	if len(list.Unseen) != 1 || !strings.Contains(list.Unseen[0], "no VMINetworkReport") {
 		t.Errorf("not seen: %q", list.Unseen)
 	}
+
 	for what, c := range map[string]struct{ got, want string }{
 		"narrow": {table(t, tableOf(list.Table(false))), `NAMESPACE NAME STATE AGENT INTERFACE MAC ADDRESSES IN THE GUEST SOURCES
 web a unknown unknown default 02:00:00:00:00:01 10.0.0.5,fd00::5 eth0 domain,guest-agent
@@ -107,6 +111,7 @@ web/torn: unreadable: decode the VMI: json: cannot unmarshal string into Go stru
 			t.Errorf("%s: %+v, %v, want OK %t", name, e, err, ok)
 		}
 	}
+
 	none, err := VMIs(t.Context(), api, "web", "gone")
 	if err != nil {
 		t.Fatal(err)

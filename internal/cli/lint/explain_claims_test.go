@@ -30,6 +30,7 @@ func TestExplainShowsClaims(t *testing.T) {
 	claim := examples(t, "device-claim.yaml")
 	edited := func(old, with string) string { return strings.Replace(claim, old, with, 1) }
 	twoPods := examples(t, "cluster/sriov-pool.yaml", "cluster/sriov.yaml", "cluster/dpdk.yaml")
+
 	for name, c := range map[string]struct {
 		text, pod, want, absent string
 		faulty                  bool

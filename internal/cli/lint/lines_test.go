@@ -62,9 +62,11 @@ func TestLineAt(t *testing.T) {
 		if len(set.Pods) == 0 {
 			continue
 		}
+
 		pod := set.Pods[0]
 		value := pod.Annotations["a"]
 		mark := pod.Marks["metadata.annotations.a"]
+
 		seen := 0
 		for i, c := range value {
 			if c >= '1' && c <= '4' {

@@ -70,6 +70,7 @@ spec:
       filter: {ifNames: [x, dummy0], deviceManagers: [sriov]}
       name: c
 `)
+
 	subdomain := "must be a lower-case DNS subdomain: dot-separated labels of a-z, 0-9 and hyphens that start and end with a letter or digit"
 	object := "CiliumNetworkDriverNodeConfig Node_1: "
 	want := []string{
@@ -166,6 +167,7 @@ kind: CiliumNetworkDriverNodeConfig
 metadata: {name: n1}
 spec: {driverName: other.example.com}
 `)
+
 	template := "ResourceClaimTemplate default/sriov-claim: spec.spec.devices.config"
 	claim := "ResourceClaim ns/c: spec.devices.config"
 	compareFindings(t, []string{
@@ -277,6 +279,7 @@ func TestLintIPAMNetwork(t *testing.T) {
  spec: {config: '{"cniVersion":"1.0.0","type":"macvlan"}'}}
 `
 	const conf = `{"cniVersion":"1.0.0","name":"weft","type":"weft-cni","namespaceIsolation":true,"delegates":[{"cniVersion":"1.0.0","name":"a","type":"bridge"}]}`
+
 	for ref, want := range map[string]string{
 		"default/good": "", "good": "own/good is not in the input", "plain": "ipam.type weft-ipam",
 		"other/good": "namespaceIsolation forbids", "a/b/c": "must be the name or namespace/name",
@@ -287,11 +290,13 @@ func TestLintIPAMNetwork(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		w, err := lint.Load(t.Context(), input.Options{Paths: []string{dir}}, "")
 		if err != nil {
 			t.Fatal(err)
 		}
 		r := w.Lint(t.Context())
+
 		got := ""
 		for _, f := range append(r.Faults, r.Warnings...) {
 			if strings.HasSuffix(f.Field, ".ipamNetwork") {

@@ -42,6 +42,7 @@ func TestVMInterfaces(t *testing.T) {
 	lan := nadDoc("lan", `"type":"bridge"`)
 	restricted := strings.Replace(lan, "{name: lan}", "{name: lan, annotations: {weftnet.github.io/forbidden-requests: mac}}", 1)
 	launcher := podDoc("launcher", `,"mac":"02:00:00:00:00:01"`)
+
 	for name, c := range map[string]struct {
 		text string
 		want []string
@@ -70,6 +71,7 @@ func TestVMInterfaces(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
+
 	if got := findings(t, vmDoc("name: a", "other/lan", mac)); len(got) != 1 || got[0].Field != "spec.networks[1].multus.networkName" {
 		t.Errorf("a missing network beside a MAC address: got %v, want a finding about networkName", got)
 	}

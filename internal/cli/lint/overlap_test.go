@@ -57,6 +57,7 @@ func BenchmarkLintGrowth(b *testing.B) {
 		return text.String()
 	}
 	const leased = `"master":"eth%d","ipam":{"type":"weft-ipam","range":"10.%d.%d.0/%d"`
+
 	for name, manifests := range map[string]func(n int) string{
 		"copies": func(n int) string {
 			return nads(1000*n, func(int) string { return fmt.Sprintf(leased, 0, 0, 0, 24) + `,"gateway":"10.0.0.1"` })
@@ -76,6 +77,7 @@ func BenchmarkLintGrowth(b *testing.B) {
 	} {
 		b.Run(name, func(b *testing.B) {
 			texts := [2]string{manifests(1), manifests(10)}
+
 			var took [2]time.Duration
 			for b.Loop() {
 				for i, text := range texts {

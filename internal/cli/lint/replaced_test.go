@@ -25,6 +25,7 @@ func TestReplacedDefinitionsAreChecked(t *testing.T) {
 		return replaced(repoNAD, `"type":"dhcp"`, `"type":"weft-ipam","range":"`+subnet+`"`, `"mtu":1500`, `"capabilities":{"ips":true}`)
 	}
 	noComma := replaced(repoNAD, `"eth1",`, `"eth1"`)
+
 	for name, c := range map[string]struct {
 		files  tree
 		ignore rule.ID

@@ -184,11 +184,13 @@ func TestEverySkippedDefinitionIsNamed(t *testing.T) {
 		"gpu.yaml":        claim("gpu.example.com"),
 		"plain.yaml":      object("v1\nkind: Service", "", ""),
 	}
+
 	r := files.lint(t, ".")
 	var out strings.Builder
 	if err := r.WriteTable(&out); err != nil || len(r.Faults) > 0 || len(r.Warnings) != 1 {
 		t.Fatalf("want one warning, got %v:\n%s", err, &out)
 	}
+
 	var got []string
 	for line := range strings.Lines(out.String()) {
 		position, _, _ := strings.Cut(line, ": ")

@@ -23,6 +23,7 @@ func TestDefaultRouteWarningFollowsTheIPFamilies(t *testing.T) {
 		pods, gateways     = pod6 + "," + pod4, gateway4 + "," + gateway6
 	)
 	lan := macvlan("lan", "weft-ipam", `,"ranges":[[{"subnet":"10.0.0.0/24"}],[{"subnet":"fd00::/64"}]]`)
+
 	for name, tt := range map[string]struct {
 		podIPs, gateways, listed string
 		warns                    bool
@@ -47,7 +48,9 @@ func TestDefaultRouteWarningFollowsTheIPFamilies(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			got := w.Lint(t.Context())
+
 			warns := slices.ContainsFunc(got.Warnings, func(f lint.Finding) bool { return f.Rule == rule.CapturedClusterTraffic })
 			if warns != tt.warns || len(got.Faults) > 0 {
 				t.Errorf("got %+v, want no fault and warns=%t", got, tt.warns)

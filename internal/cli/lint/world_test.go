@@ -49,6 +49,7 @@ func TestLoadSkipsUnreadableFiles(t *testing.T) {
 	if err := os.WriteFile(good, []byte(hostilePod), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	w, err := lint.Load(t.Context(), input.Options{Paths: []string{dir}}, "")
 	if err != nil {
 		t.Fatal(err)
@@ -61,6 +62,7 @@ func TestLoadSkipsUnreadableFiles(t *testing.T) {
 			t.Errorf("%v lacks %q", err, want)
 		}
 	}
+
 	if w, err = lint.Load(t.Context(), input.Options{Paths: []string{good}}, ""); err != nil || w.Unread() != nil {
 		t.Error(err, w.Unread())
 	}

@@ -87,6 +87,7 @@ func (h *host) published(more string) {
 
 func TestMigrateFiles(t *testing.T) {
 	const etc = "etc/cni/net.d/"
+
 	for name, test := range map[string]struct {
 		edit  func(h *host)
 		wants []string
@@ -424,9 +425,11 @@ func TestMigrateDetectsProcess(t *testing.T) {
 		}
 		t.Cleanup(func() { in.Close(); _ = cmd.Wait() })
 	}
+
 	start("multus-daemon")
 	m := &migration{NodeDoctor: &doctor.NodeDoctor{Report: doctor.NewReport()}}
 	m.checkMultusRunning(h.Path("no.sock"))
+
 	if got := m.Checks[0].Text; !strings.Contains(got, "the Multus process") {
 		t.Errorf("beside a process multus-daemon: %q", got)
 	}

@@ -29,6 +29,7 @@ func TestNodesOwnAnswerIsNotTheRouters(t *testing.T) {
 			"containerStatuses":[{"name":"reply","state":{"running":{}}},{"name":"measure","state":{"terminated":{"message":"[]"}}}]}`
 		uplink = `{"bridges":{"br1":true}}`
 	)
+
 	for name, c := range map[string]struct {
 		annotations, report string
 		first               string // the first progress message
@@ -53,8 +54,10 @@ func TestNodesOwnAnswerIsNotTheRouters(t *testing.T) {
 			o.Network = "bridged"
 			o.Nodes = []string{"n1"}
 			o.Progress = &progress
+
 			r, err := Run(t.Context(), api, o)
 			require.NoError(t, err)
+
 			assert.True(t, strings.HasPrefix(progress.String(), "weft: "+c.first), "want %q first in:\n%s", c.first, &progress)
 			unchecked := strings.Contains(fmt.Sprint(r.Unseen), "whether a router answers on n1")
 			assert.Empty(t, r.Problems)

@@ -58,6 +58,7 @@ func TestReport(t *testing.T) {
 	gateway := func(ip string, routed, answers bool) string {
 		return strings.Replace(status(ip, 1500, "1500"), `\"mtu`, fmt.Sprintf(`\"gateways\":[{\"ip\":\"192.0.2.254\",\"routed\":%t,\"answers\":%t}],\"mtu`, routed, answers), 1)
 	}
+
 	for want, statuses := range map[string][2]string{
 		"2 nodes, and its gateway 192.0.2.254 answers":                                         {gateway(a, true, true), gateway(b, true, true)},
 		"Problem: the gateway 192.0.2.254 does not answer ARP or neighbour discovery from n2;": {gateway(a, true, true), gateway(b, true, false)},
@@ -92,10 +93,12 @@ func TestReport(t *testing.T) {
 					}
 				}
 			}})
+
 			report, err := Run(t.Context(), api, o)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			var out strings.Builder
 			if err := report.WriteTable(&out); err != nil || !strings.Contains(out.String(), want) || len(report.Problems) > 1 {
 				t.Errorf("report (%v):\n%s", err, &out)

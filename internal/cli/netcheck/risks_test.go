@@ -23,6 +23,7 @@ func TestRisksNeedConsentOnlyOnATerminal(t *testing.T) {
   spec: {template: {spec: {containers: [{env: [{name: IP, value: autodetect}]}]}}}}`
 		routedIPVLAN = `{kind: NetworkAttachmentDefinition, metadata: {name: l3, namespace: shop}, spec: {config: '{"type":"ipvlan","master":"eth1","mode":"l3"}'}}`
 	)
+
 	for name, tc := range map[string]struct {
 		config, annotations, report, other string
 		tenant                             bool
@@ -61,6 +62,7 @@ func TestRisksNeedConsentOnlyOnATerminal(t *testing.T) {
 			}
 			server.Inject(kubetest.Fault{Verb: "create", Resource: "pods", Status: http.StatusForbidden}) // ends the check
 			o.Nodes = []string{"n1"}
+
 			for answer, confirm := range map[string]func(context.Context) bool{
 				"none": nil, "yes": func(context.Context) bool { return true }, "no": func(context.Context) bool { return false },
 			} {

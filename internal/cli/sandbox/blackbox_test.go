@@ -273,6 +273,7 @@ func podYAML(name, networks string) string {
 func TestFailingPodStopsNoOther(t *testing.T) {
 	needNamespaces(t, false)
 	untouched(t)
+
 	nad := func(name, conf string) string {
 		return fmt.Sprintf("---\napiVersion: k8s.cni.cncf.io/v1\nkind: NetworkAttachmentDefinition\nmetadata: {name: %s}\nspec: {config: '%s'}\n", name, conf)
 	}
@@ -281,7 +282,9 @@ func TestFailingPodStopsNoOther(t *testing.T) {
 			nad("vlan", `{"cniVersion":"1.0.0","name":"v","type":"vlan","master":"eth5","vlanId":7}`) + podYAML("vlan", "vlan"),
 		"b.yaml": "kind: Pod\nmetadata: [\n",
 	})
+
 	r := report(t, false, 1, "-f", dir)
+
 	got := rows(r)
 	for _, want := range []string{"default/good net1 default/net [10.9.0.2/24]", "default/late net1 default/net [10.9.0.3/24]"} {
 		if !slices.Contains(got, want) {

@@ -45,7 +45,9 @@ func TestLeasedAddresses(t *testing.T) {
 	for i, p := range pods {
 		files[fmt.Sprintf("pod%d.yaml", i)] = podYAML(fmt.Sprint("pod", i), p.networks)
 	}
+
 	r := report(t, false, 1, "-f", manifestDir(t, files))
+
 	if len(r.Pods) != len(pods) || len(r.Left)+len(r.Faults) > 0 {
 		t.Fatalf("report: %+v", r)
 	}

@@ -60,10 +60,12 @@ func TestPlanProbes(t *testing.T) {
 		{Namespace: "n", Name: "c", Interfaces: []Interface{iface("net1", "n/x", "10.1.0.3/24")}},
 		{Namespace: "n", Name: "failed", Error: "x"},
 	}
+
 	var got []string
 	for _, p := range planProbes(pods) {
 		got = append(got, p.Network+": "+p.From.String()+" > "+p.To.String())
 	}
+
 	want := []string{
 		"n/x: n/a net1 (10.1.0.1) > n/b net1 (10.1.0.2)",
 		"n/x: n/a net1 (fd00::1) > n/b net1 (fd00::2)",
@@ -82,6 +84,7 @@ func TestFindWants(t *testing.T) {
 		return manifests.NAD{Ref: plan.NADRef{Namespace: "n", Name: name}, NAD: plan.NAD{Found: true, Config: conf}}
 	}
 	cluster := netconf.Network{Plugins: []netconf.Plugin{{Type: "bridge", Conf: []byte(`{"type":"bridge","bridge":"cni9"}`)}}}
+
 	w := findHostNeeds([]manifests.NAD{
 		nad("mv", `{"cniVersion":"1.0.0","name":"mv","type":"macvlan","master":"eth3"}`),
 		nad("vl", `{"cniVersion":"1.0.0","name":"vl","plugins":[{"type":"vlan","master":"eth3"},{"type":"bandwidth"}]}`),
@@ -91,6 +94,7 @@ func TestFindWants(t *testing.T) {
 		nad("none", `{"cniVersion":"1.0.0","name":"none","type":"macvlan"}`),
 		nad("broken", `{"type":`), nad("number", `{"cniVersion":"1.0.0","name":"q","type":"macvlan","master":7}`),
 	}, []netconf.Network{cluster})
+
 	if want := []string{"ens5", "eth0", "eth3"}; !slices.Equal(w.masters, want) {
 		t.Errorf("masters %q, want %q", w.masters, want)
 	}
@@ -103,6 +107,7 @@ func TestFindWants(t *testing.T) {
 	if want := []string{"bridge", "ifb", "macvlan", "vlan"}; !slices.Equal(w.allKinds(), want) {
 		t.Errorf("kinds %q, want %q", w.allKinds(), want)
 	}
+
 	got := w.lacking([]string{"n/mv", "n/vl", "n/vl", "n/unknown"}, []string{"vlan", "dummy"})
 	if want := "network n/vl needs link type vlan, which this kernel does not support"; got != want {
 		t.Errorf("got %q, want %q", got, want)

@@ -81,6 +81,7 @@ func openTerminal(t *testing.T) *terminal {
 	if err != nil {
 		t.Skipf("no pseudo-terminals here: %v", err)
 	}
+
 	n, err := unix.IoctlGetInt(int(master.Fd()), unix.TIOCGPTN)
 	if err == nil {
 		err = unix.IoctlSetPointerInt(int(master.Fd()), unix.TIOCSPTLCK, 0)
@@ -92,8 +93,10 @@ func openTerminal(t *testing.T) *terminal {
 	if err != nil {
 		t.Skipf("no pseudo-terminals here: %v", err)
 	}
+
 	term := &terminal{t: t, master: master, slave: slave}
 	term.resize(80, 24)
+
 	read := make(chan struct{})
 	go func() {
 		defer close(read)
@@ -187,6 +190,7 @@ func TestTerminalIsRestored(t *testing.T) {
 		t.Run(fmt.Sprintf("%s%q", c.how, c.key), func(t *testing.T) {
 			term := openTerminal(t)
 			before := term.mode()
+
 			term.start(c.how)
 			term.await("picture 2")
 			if c.key != "" {
@@ -197,6 +201,7 @@ func TestTerminalIsRestored(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			if code := term.ended(); code != c.code || !strings.Contains(term.stderr.String(), c.stderr) {
 				t.Errorf("exit code %d, want %d: %s", code, c.code, term.stderr.String())
 			}

@@ -26,6 +26,7 @@ var updateTop = flag.Bool("update", false, "write the pictures of top")
 // busyNode returns a sample that fills every section.
 func busyNode() *debug.TopAnswer {
 	ago := func(d time.Duration) time.Time { return at.Add(-d) }
+
 	return &debug.TopAnswer{
 		Head: debug.Head{Version: 1, Node: "worker-1", Now: at},
 		State: debug.Node{
@@ -80,11 +81,13 @@ func TestGoldenFrames(t *testing.T) {
 	hostile.Top.Progress = nil
 	hostile.Top.Calls = nil
 	hostile.Top.CleanupRetries = nil
+
 	broken := busyNode()
 	broken.State.Ready = false
 	broken.State.Conditions = []debug.Condition{{Name: "primaryConf", Why: "no configuration in /etc/cni/net.d"}}
 	broken.Top = debug.Top{Slots: debug.Slots{Fault: "look at lanes: permission denied"}}
 	unreachable := fmt.Errorf("ask agent at /run/weft/debug.sock: %w", debug.ErrNoAgent)
+
 	for name, f := range map[string]Frame{
 		"whole":     {Now: busyNode(), Before: before(busyNode().State.Started)},
 		"80x24":     {Now: busyNode(), Before: before(busyNode().State.Started), Width: 80, Height: 24},
@@ -104,6 +107,7 @@ func TestGoldenFrames(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			want, err := os.ReadFile(path)
 			if err != nil {
 				t.Fatal(err)
@@ -137,7 +141,9 @@ func TestFrameFitsTerminal(t *testing.T) {
 		if rapid.Bool().Draw(t, "unreachable") {
 			f.Err = errors.New(text.Draw(t, "error"))
 		}
+
 		lines := f.Lines()
+
 		if len(lines) > f.Height {
 			t.Fatalf("%d lines on %d", len(lines), f.Height)
 		}

@@ -153,6 +153,7 @@ func (n *node) calls() []call {
 	if err != nil && !os.IsNotExist(err) {
 		n.t.Fatal(err)
 	}
+
 	var all []call
 	for line := range strings.Lines(string(b)) {
 		var e struct {
@@ -165,6 +166,7 @@ func (n *node) calls() []call {
 		if e.End {
 			continue
 		}
+
 		var conf struct {
 			DeviceID      string `json:"deviceID"`
 			PCIBusID      string `json:"pciBusID"`
@@ -184,6 +186,7 @@ func (n *node) calls() []call {
 			InfoFile:   conf.RuntimeConfig.CNIDeviceInfoFile,
 		})
 	}
+
 	if err := os.Remove(n.file("calls")); err != nil && !os.IsNotExist(err) {
 		n.t.Fatal(err)
 	}

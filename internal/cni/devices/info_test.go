@@ -67,6 +67,7 @@ func TestInfoRoundTrip(t *testing.T) {
 	conf, a := attachment(dir)
 	write(t, dpFile(dir), pciInfo)
 	write(t, filepath.Join(dir, "cni", "f"), "stale and much longer than what takes its place: "+strings.Repeat("x", 200))
+
 	for range 2 { // a repeated ADD replaces its own file
 		if err := devices.CopyInfo(conf, a); err != nil {
 			t.Fatal(err)
@@ -85,10 +86,12 @@ func TestInfoRoundTrip(t *testing.T) {
 	if err != nil || string(got) != pciInfo {
 		t.Errorf("read %q, %v", got, err)
 	}
+
 	write(t, filepath.Join(dir, "cni", "f"), userInfo) // a CNI plugin overwrites the file
 	if got, err = devices.ReadInfo(conf, a); err != nil || string(got) != userInfo {
 		t.Errorf("read %q, %v", got, err)
 	}
+
 	for range 2 {
 		if err := devices.RemoveInfo(conf, a); err != nil {
 			t.Fatal(err)
@@ -178,6 +181,7 @@ func TestBrokenInfo(t *testing.T) {
 			wantError(t, err, cnierr.Result, "device-info file "+dir+"/cni/f", strings.TrimPrefix(c.words, "device.json"))
 		})
 	}
+
 	dir := t.TempDir()
 	conf, a := attachment(dir)
 	write(t, dpFile(dir), `{"type":"of tomorrow","version":"2.0.0"}`)

@@ -163,10 +163,12 @@ func TestConfDir(t *testing.T) {
 			check(t, f, dir, c.path, c.data, c.chained, c.warnings)
 		})
 	}
+
 	t.Run("no directory", func(t *testing.T) {
 		check(t, Read(&netconf.Conf{ConfDir: "/none/of/it"}, "confDir/neta", ""), "", "", "", nil,
 			[]string{"directory /none/of/it | no such file or directory"})
 	})
+
 	t.Run("a name that is a path stays a name", func(t *testing.T) {
 		dir := tree(t, map[string]string{"1.conf": conf("neta"), "sub/x.conf": conf("x")})
 		check(t, Read(&netconf.Conf{ConfDir: dir}, "confDir/sub/x.conf", ""), dir, "", "", nil, nil)
@@ -235,6 +237,7 @@ func TestPath(t *testing.T) {
 			if err := os.Rename(tree(t, c.files), dir); err != nil {
 				t.Fatal(err)
 			}
+
 			in := strings.NewReplacer("DIR", dir)
 			for _, cf := range []*netconf.Conf{
 				{ClusterNetwork: in.Replace(c.cluster)},

@@ -24,6 +24,7 @@ func TestFirstMatchingAlternativeChoosesOneLink(t *testing.T) {
 			netip.MustParsePrefix("192.0.2.80/32"), netip.MustParsePrefix("fd00::80/128"), netip.MustParsePrefix("198.51.100.1/32"),
 		}},
 	}
+
 	for annotation, want := range map[string]string{
 		"ens1f0":             "ens1f0",
 		"data":               "ens1f0",

@@ -29,6 +29,7 @@ func TestDefaults(t *testing.T) {
 	if err != nil || len(warnings) > 0 {
 		t.Fatalf("%v, warnings %v", err, warnings)
 	}
+
 	want := &netconf.Conf{
 		CNIVersion:        "1.0.0",
 		Name:              "m",
@@ -97,6 +98,7 @@ func TestEveryKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := &netconf.Conf{
 		CNIVersion:             "1.1.0",
 		Name:                   "m",
@@ -142,6 +144,7 @@ func TestEveryKey(t *testing.T) {
 	if len(warnings) != 1 || warnings[0].Field != "delegates" || warnings[0].Object != "configuration m" {
 		t.Errorf("warnings %v", warnings)
 	}
+
 	o, err := netconf.ParseObject([]byte(everyKey))
 	if err != nil {
 		t.Fatal(err)
@@ -208,6 +211,7 @@ func TestConfErrors(t *testing.T) {
 		{"log option", `{"clusterNetwork":"x","logOptions":{"maxAge":"5"}}`, []string{"logOptions", "maxAge is a string"}},
 		{"too large", `{"clusterNetwork":"x","pad":"` + strings.Repeat("x", 2<<20) + `"}`, []string{"larger than 2097152"}},
 	}
+
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			conf, _, err := netconf.Parse([]byte(c.conf))
@@ -301,6 +305,7 @@ func TestNetworkErrors(t *testing.T) {
 			t.Errorf("%s\n got %v\nwant %s", text, err, want)
 		}
 	}
+
 	n, err := netconf.ParseNetwork([]byte(`{"name":"n"}`), "file x")
 	if !errors.Is(err, netconf.ErrNoPlugins) || n.Name != "n" {
 		t.Errorf("a list of a sub-directory: %+v, %v", n, err)

@@ -26,6 +26,7 @@ func TestObjectEdits(t *testing.T) {
 		}
 		return o
 	}
+
 	o := parse()
 	if got := string(o.Bytes()); got != text {
 		t.Errorf("unedited: %s", got)
@@ -39,6 +40,7 @@ func TestObjectEdits(t *testing.T) {
 	if _, ok := o.Get("x"); ok {
 		t.Error("an inner key shows outside")
 	}
+
 	cases := []struct {
 		name string
 		edit func(*netconf.Object)
@@ -82,16 +84,19 @@ func TestMerge(t *testing.T) {
 		{`{"\u0061":1,"é":2}`, `{"a":3,"\u00e9":4,"\u0062":5}`, `{"\u0061":3,"é":4,"\u0062":5}`},
 		{`{"a":1}`, `{"\u0061":2,"b\n":3}`, `{"a":2,"b\n":3}`},
 	}
+
 	for _, test := range tests {
 		into, intoErr := netconf.ParseObject([]byte(test.into))
 		from, fromErr := netconf.ParseObject([]byte(test.from))
 		if err := errors.Join(intoErr, fromErr); err != nil {
 			t.Fatal(err)
 		}
+
 		into.Merge(from)
 		if got := string(into.Bytes()); got != test.want {
 			t.Errorf("%s with %s is %s, want %s", test.into, test.from, got, test.want)
 		}
+
 		var plain map[string]json.RawMessage
 		if err := json.Unmarshal(into.Bytes(), &plain); err != nil {
 			t.Fatal(err)
@@ -101,6 +106,7 @@ func TestMerge(t *testing.T) {
 				t.Errorf("%s has %q: %s", test.want, name, v)
 			}
 		}
+
 		into.Set("a", json.RawMessage("9"))
 		if v, _ := into.Get("a"); string(v) != "9" || strings.Count(string(into.Bytes()), "9") != 1 {
 			t.Errorf("%s and a set: %s", test.want, into.Bytes())
@@ -164,9 +170,11 @@ func TestObjectProperty(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		set := rapid.SampledFrom([]string{"a", "new", "é"}).Draw(t, "set")
 		values[set] = value(1).Draw(t, "new value")
 		o.Set(set, json.RawMessage(values[set]))
+
 		back, err := netconf.ParseObject(o.Bytes())
 		if err != nil {
 			t.Fatalf("%v in %s", err, o.Bytes())
@@ -191,6 +199,7 @@ func FuzzObject(f *testing.F) {
 	for _, s := range []string{"{}", `{"a":{"b":[1,2]},"a":"x"}`, `[1,"]",{}]`, "{\"\\ud800\":1}", "nul", "\ufeff{}", " [ ] "} {
 		f.Add([]byte(s))
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if o, err := netconf.ParseObject(b); err == nil {
 			var plain map[string]json.RawMessage
@@ -207,6 +216,7 @@ func FuzzObject(f *testing.F) {
 				t.Fatalf("edit of %q gives %q", b, o.Bytes())
 			}
 		}
+
 		if list, err := netconf.Elements(b); err == nil {
 			var plain []json.RawMessage
 			if err := json.Unmarshal(b, &plain); err != nil || len(plain) != len(list) {

@@ -54,6 +54,7 @@ func (f *fixture) input(t testing.TB) plan.Input {
 	if err != nil {
 		t.Fatalf("parse configuration: %v", err)
 	}
+
 	in := plan.Input{
 		Conf:     conf,
 		Sandbox:  plan.Sandbox{ContainerID: "cid1", IfName: "eth0", Netns: "/proc/1/ns/net", Args: f.args},
@@ -68,6 +69,7 @@ func (f *fixture) input(t testing.TB) plan.Input {
 	if f.noPod {
 		return in
 	}
+
 	in.Pod = &plan.Pod{Namespace: "default", Name: "pod-a", UID: "uid-1", Annotations: map[string]string{}}
 	in.Pod.SetLabels(f.labels)
 	if f.ns != "" {
@@ -126,6 +128,7 @@ func (f *fixture) make(t testing.TB) (*plan.Plan, error) {
 			}
 			return out.Plan, nil
 		}
+
 		for _, at := range out.NeedNADs {
 			if _, asked := in.NADs[at]; asked {
 				t.Fatalf("NAD %v is asked for again", at)
@@ -148,6 +151,7 @@ func (f *fixture) make(t testing.TB) (*plan.Plan, error) {
 			maps.Copy(in.Devices, f.devices)
 		}
 	}
+
 	t.Fatal("Make keeps requesting inputs")
 	return nil, nil
 }

@@ -64,6 +64,7 @@ func FuzzPlan(f *testing.F) {
 		`[{"name":"neta","cni-args":{"a":1},"ips":["10.1.1.5/24"],"default-route":["10.1.1.1"]}]`, "netk", "", list, podArgs)
 	f.Add(`"clusterNetwork":"/c/x.conflist","runtimeConfig":{"ips":["1.2.3.4"]}`, "{}", "", `{"plugins":[]}`, `{bad`, "K8S_POD_UID=other")
 	f.Add(delegatesPA, "null", "null", `{"type":"../x","args":"str"}`, "[]", "=")
+
 	f.Fuzz(func(t *testing.T, conf, networks, def, nad, file, args string) {
 		c, _, err := netconf.Parse([]byte(`{"cniVersion":"1.0.0","name":"m","type":"X",` + conf + "}"))
 		if err != nil {
@@ -74,6 +75,7 @@ func FuzzPlan(f *testing.F) {
 		in.Conf = c
 		in.Sandbox.Args = args
 		in.Devices = map[string][]string{"ex.com/vf": {"b", "a", "b"}}
+
 		for range 6 {
 			out, err := plan.Make(in)
 			if err != nil {
@@ -102,6 +104,7 @@ func TestNamesProperty(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		asked := rapid.SliceOfN(rapid.SampledFrom([]string{"", "", "net1", "net2", "net3", "eth0", "x", "y"}), 0, 6).Draw(r, "names")
 		reserved := rapid.SliceOfN(rapid.SampledFrom([]string{"net1", "x", "r"}), 0, 2).Draw(r, "reserved")
+
 		var items []string
 		want := []string{"eth0"}
 		clash := false
@@ -118,8 +121,10 @@ func TestNamesProperty(t *testing.T) {
 			taken[name] = true
 			want = append(want, name)
 		}
+
 		f := fixture{networks: strings.Join(items, ","), reserved: reserved}
 		p, err := f.make(t)
+
 		if clash != (err != nil) {
 			r.Fatalf("clash %t, error %v", clash, err)
 		}

@@ -21,6 +21,7 @@ func wantWarning(t *testing.T, p *plan.Plan, want string) {
 
 func TestResourceWithoutDevices(t *testing.T) {
 	const marker = "bridge.network.kubevirt.io/br2"
+
 	for name, tt := range map[string]struct {
 		resource, config, warning, err string
 		strict                         bool
@@ -42,11 +43,13 @@ func TestResourceWithoutDevices(t *testing.T) {
 				resources: map[string]string{"default/neta": tt.resource},
 				devices:   map[string][]string{"ex.com/vf": nil},
 			}
+
 			if tt.err != "" {
 				_, err := f.make(t)
 				wantError(t, err, cnierr.Config, networks+"[0]", tt.resource, tt.err)
 				return
 			}
+
 			p := mustPlan(t, f)
 			wantWarning(t, p, tt.warning)
 			if a := p.Attachments[1]; a.DeviceID != "" || a.ResourceName != "" || string(a.Conf.Plugins[0].Conf) != tt.config {

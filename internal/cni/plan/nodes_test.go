@@ -15,6 +15,7 @@ func TestRangesOfTheNode(t *testing.T) {
 	const zoned = `{"type":"macvlan","ipam":{"type":"weft-ipam","ranges":[[
 {"nodes":{"zone":"a"},"use":{"subnet":"10.1.0.0/24"}},{"nodes":{"zone":"b"},"use":{"subnet":"10.2.0.0/24"}}]]}}`
 	running := []plan.Attached{{Network: "defnet", IfName: "eth0"}, {Network: "default/lan", IfName: "net1", Selected: true}}
+
 	for name, tt := range map[string]struct {
 		config   string
 		labels   map[string]string
@@ -32,6 +33,7 @@ func TestRangesOfTheNode(t *testing.T) {
 		in.NADs[plan.NADRef{Namespace: "default", Name: "lan"}] = plan.NewNAD(tt.config, nil)
 		in.NodeLabels = tt.labels
 		in.Attached = tt.attached
+
 		out, err := plan.Make(in)
 		got := fmt.Sprint(err)
 		if err == nil {

@@ -17,6 +17,7 @@ func TestOnlyPodsWithOtherNetworksKeepThePrimary(t *testing.T) {
 		t.Fatal(err)
 	}
 	const ranges = `{"ranges":["10.244.0.0/16","fd00::a/128"]`
+
 	for name, tt := range map[string]struct {
 		networks, primary string
 		claimed           []string

@@ -29,6 +29,7 @@ func TestOnlyAllowedNamespacesUseANetwork(t *testing.T) {
 
 func TestForbiddenRequestsAreRefused(t *testing.T) {
 	element := func(member string) fixture { return fixture{networks: `[{"name":"neta",` + member + `}]`} }
+
 	for _, c := range []struct {
 		forbidden, field string
 		pod              fixture
@@ -55,6 +56,7 @@ func TestForbiddenRequestsAreRefused(t *testing.T) {
 			wantError(t, err, cnierr.Config, c.field+":", "forbiddenRequests forbids "+c.forbidden)
 		})
 	}
+
 	plain := element(`"interface":"data","cni-args":{}`)
 	plain.rules = map[string]string{tenant.ForbiddenAnnotation: "ips, mac,cni-args,default-route,default-network"}
 	mustPlan(t, plain)

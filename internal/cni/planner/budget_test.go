@@ -99,6 +99,7 @@ func TestBudget(t *testing.T) {
 		} {
 			t.Run(fmt.Sprint(name, known), func(t *testing.T) {
 				s := sharing(known, c.asked)
+
 				res := Answer(t.Context(), planRequest(webArgs), func(*netconf.Conf) (Source, error) { return s, nil })
 				if *s.asked != c.reads {
 					t.Errorf("%d NADs were read, not %d", *s.asked, c.reads)
@@ -113,6 +114,7 @@ func TestBudget(t *testing.T) {
 				if held := int(plan.MaxConfs-s.free()) >> 10; held < c.held || held > c.held+c.held/10+1 {
 					t.Errorf("%d KiB are held, not %d", held, c.held)
 				}
+
 				if res.Written != nil {
 					res.Written()
 				}

@@ -59,6 +59,7 @@ func TestAnswerEvents(t *testing.T) {
 	const advised = `{"cniVersion":"1.0.0","type":"macvlan","mastre":"eth1","ipam":{"type":"host-local","subnet":"192.0.2.0/24",
 		"gateway":"192.0.2.1","routes":[{"dst":"0.0.0.0/0"},{"dst":"198.51.100.0/24"}]}}`
 	lans := map[plan.NADRef]plan.NAD{{Namespace: "default", Name: "a"}: {Found: true, Config: advised}, {Namespace: "default", Name: "b"}: {Found: true, Config: advised}}
+
 	for name, c := range map[string]struct {
 		src    source
 		reason string // empty if no event is expected
@@ -75,6 +76,7 @@ func TestAnswerEvents(t *testing.T) {
 		r := newReporter(c.src)
 		req := planRequest(webArgs)
 		res := Handle(t.Context(), protocol.Request{Verb: protocol.VerbPlan, Plan: &req}, r.open, nil)
+
 		if res.Report != (res.Plan != nil) {
 			t.Errorf("%s: wants a report: %v", name, res.Report)
 		}
@@ -86,6 +88,7 @@ func TestAnswerEvents(t *testing.T) {
 			t.Errorf("%s: events %+v, want %q", name, *r.events, c.reason)
 		}
 	}
+
 	r := newReporter(source{})
 	req := planRequest("FOO=bar") // no pod, so no report
 	if res := Handle(t.Context(), protocol.Request{Verb: protocol.VerbPlan, Plan: &req}, r.open, nil); res.Plan == nil || res.Report {

@@ -44,11 +44,13 @@ func TestAgentComesBack(t *testing.T) {
 			delete(f.conf, "manifests")
 			f.conf["agentSocket"] = socket
 			before(t, socket)
+
 			answered := make(chan answer, 1)
 			cmd := f.command("ADD")
 			go func() { answered <- f.finish(cmd) }()
 			// Start the new agent only after the call has begun.
 			eventually.True(t, "the call to hold its record", func() bool { _, err := os.Stat(f.record()); return err == nil })
+
 			eventually.True(t, "the earlier socket to be left", func() bool {
 				conn, err := net.Dial("unix", socket)
 				if err == nil {
@@ -62,6 +64,7 @@ func TestAgentComesBack(t *testing.T) {
 			l := listenAt(t, socket)
 			defer l.Close()
 			go serveAgent(l, unclaimed{claimed{r: f}})
+
 			if got := <-answered; got.status != 0 {
 				t.Errorf("ADD: %+v", got)
 			}

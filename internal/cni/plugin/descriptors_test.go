@@ -69,6 +69,7 @@ func TestFewDescriptors(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)
 			prepare(f)
+
 			for n, enough := minDescriptors, false; !enough; n = min(n+stride(3), maxDescriptors) {
 				enough = f.limited(n, "ADD")
 				f.ok("DEL")

@@ -117,6 +117,7 @@ func TestLogger(t *testing.T) {
 	if err := os.WriteFile(file+".1", []byte("older"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	var stderr bytes.Buffer
 	l := newLogger(&stderr, request{command: "ADD"})
 	l.debug("before the conf")
@@ -124,6 +125,7 @@ func TestLogger(t *testing.T) {
 	l.warnings([]cnierr.Warning{{Object: "file x", Field: "mtu", Text: "is odd"}})
 	l.debug("step\nby step")
 	l.close()
+
 	b, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)

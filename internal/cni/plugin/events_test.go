@@ -13,8 +13,10 @@ import (
 func TestEventsOfFailuresHaveTheirCause(t *testing.T) {
 	const lan = bridgeOnLAN + `,"ipam":{"type":"weft-ipam","order":"lowest",`
 	net1 := cause.Detail{Network: "default/neta", Interface: "net1"}
+
 	s := newSegment(t)
 	s.agent.Report(nil)
+
 	for _, c := range []struct {
 		config, networks string
 		want             cause.Detail

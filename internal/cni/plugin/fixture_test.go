@@ -67,12 +67,14 @@ func newFixture(t *testing.T) *fixture {
 		manifests: filepath.Join(dir, "manifests"),
 		netns:     filepath.Join(dir, "netns"),
 	}
+
 	for _, d := range []string{f.hold, f.manifests} {
 		if err := os.Mkdir(d, 0o755); err != nil {
 			t.Fatal(err)
 		}
 	}
 	f.write(f.netns, "")
+
 	f.conf = map[string]any{
 		"cniVersion": "1.0.0", "name": "m", "type": "weft-cni",
 		"manifests": f.manifests, "stateDir": f.state, "cniDir": filepath.Join(dir, "multus"),

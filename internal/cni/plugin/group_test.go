@@ -22,6 +22,7 @@ func linksAtDelete(t *testing.T, script string, chains ...string) []string {
 	f := &trafficFixture{realFixture: newReal(t)}
 	f.sh(f.host, "ip link add lan0 up type bridge")
 	t.Cleanup(func() { f.sh(f.host, "ip link del lan0") })
+
 	dir := t.TempDir()
 	plugins := binaries.Plugins(t)
 	log := filepath.Join(dir, "log")
@@ -35,6 +36,7 @@ func linksAtDelete(t *testing.T, script string, chains ...string) []string {
 		}
 	}
 	f.path = dir + ":" + f.path
+
 	var names []string
 	for i, list := range chains {
 		name := fmt.Sprint("n", i)
@@ -43,11 +45,13 @@ func linksAtDelete(t *testing.T, script string, chains ...string) []string {
 		names = append(names, name)
 	}
 	f.pod(networks, strings.Join(names, ","))
+
 	f.ok("ADD")
 	f.sh(f.ns, script)
 	f.ok("DEL")
 	f.sh(f.ns, `for own in $(ip -br link | grep -oE '^own[0-9]'); do ip link del $own; done`)
 	f.wantGone()
+
 	calls, err := os.ReadFile(log)
 	if err != nil {
 		t.Fatal(err)
@@ -63,6 +67,7 @@ func TestDeleteRemovesIndependentLinksBeforeThePluginsRun(t *testing.T) {
 		chained = lone + `,{"type":"tuning","dataDir":"DIR"}`
 		inside  = `{"type":"macvlan","master":"net1","linkInContainer":true}`
 	)
+
 	for name, tt := range map[string]struct {
 		networks []string
 		script   string

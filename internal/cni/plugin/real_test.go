@@ -140,6 +140,7 @@ func TestDefaultRoutes(t *testing.T) {
 			delete(conf["ipam"].(map[string]any), "routes")
 			f.nad("default", "neta", conf)
 			f.pod(networks, c.annotation)
+
 			out := f.ok("ADD")
 			f.wantDefault(kernel.IPv4, c.v4)
 			f.wantDefault(kernel.IPv6, c.v6)
@@ -149,10 +150,12 @@ func TestDefaultRoutes(t *testing.T) {
 			if onEth0 := strings.HasSuffix(c.v6, "eth0"); strings.Contains(out, "::/0") != onEth0 {
 				t.Errorf("IPv6 default on %q, but the result says %s", c.v6, out)
 			}
+
 			f.ok("CHECK")
 			if again := f.ok("ADD"); again != out {
 				t.Errorf("repeated ADD: %s", again)
 			}
+
 			f.ok("DEL")
 			f.wantGone()
 		})
@@ -198,6 +201,7 @@ func TestStandardPlugins(t *testing.T) {
 			}
 		}
 	}
+
 	for name, c := range map[string]struct {
 		needs     func(env)
 		conf      func(env) any
@@ -302,6 +306,7 @@ func TestStandardPlugins(t *testing.T) {
 			}
 			e.nad("default", "neta", c.conf(e))
 			e.pod(networks, `[{"name":"neta"`+c.selection+`}]`)
+
 			e.ok("ADD")
 			l, found := e.link("net1")
 			if c.link != "" {
@@ -312,6 +317,7 @@ func TestStandardPlugins(t *testing.T) {
 			if c.check != nil {
 				c.check(e, l)
 			}
+
 			e.ok("CHECK")
 			e.ok("DEL")
 			e.wantGone()

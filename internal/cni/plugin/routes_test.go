@@ -58,6 +58,7 @@ func (f *realFixture) wantDefaults(v4, v6 string) {
 	f.t.Helper()
 	f.wantDefault(kernel.IPv4, v4)
 	f.wantDefault(kernel.IPv6, v6)
+
 	s, err := record.Decode(f.journaled(), journal.BootID())
 	if err != nil {
 		f.t.Fatal(err)
@@ -81,6 +82,7 @@ func (f *realFixture) wantDefaults(v4, v6 string) {
 			}
 		}
 	}
+
 	if four, six := strings.Join(got[false], ","), strings.Join(got[true], ","); four != v4 || six != v6 {
 		f.t.Errorf("results list %q and %q, want %q and %q", four, six, v4, v6)
 	}

@@ -27,6 +27,7 @@ func TestAllocate(t *testing.T) {
 	if err := json.Unmarshal([]byte(request), &req); err != nil {
 		t.Fatal(err)
 	}
+
 	for allocated, want := range map[string][]ipam.Result{
 		`[{"addresses":[{"address":"10.2.0.7/24"}]}]`: {{Addresses: []ipam.Address{{Address: netip.MustParsePrefix("10.2.0.7/24")}}}},
 		`[{"addresses":[{"address":"10.3.0.7/24"}]}]`: nil,
@@ -40,6 +41,7 @@ func TestAllocate(t *testing.T) {
 			sent <- raw
 			_ = Write(conn, json.RawMessage(header+`"done":true,"allocated":`+allocated+"}"))
 		})
+
 		got, err := c.Allocate(t.Context(), *req.Allocate)
 		c.Close()
 		if _, failed := errors.AsType[*cnierr.Error](err); failed != (want == nil) || !reflect.DeepEqual(got, want) {

@@ -129,6 +129,7 @@ func TestPlanErrors(t *testing.T) {
 			}
 		}
 	}
+
 	for name, c := range map[string]struct {
 		peer func(net.Conn)
 		code cnierr.Code
@@ -187,6 +188,7 @@ func TestPlanErrors(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			client := dial(t, c.peer)
 			p, err := client.Plan(t.Context(), testRequest, func(plan.Need) plan.File { return plan.File{} })
+
 			e, ok := errors.AsType[*cnierr.Error](err)
 			if !ok || p != nil {
 				t.Fatalf("plan %+v, error %v; want a CNI error", p, err)
@@ -218,6 +220,7 @@ func TestPlanHoldsItsDeadline(t *testing.T) {
 	}
 	big := testRequest
 	big.Conf = make([]byte, 1<<20)
+
 	for name, c := range map[string]struct {
 		peer func(net.Conn)
 		req  PlanRequest
@@ -232,6 +235,7 @@ func TestPlanHoldsItsDeadline(t *testing.T) {
 					time.AfterFunc(50*time.Millisecond, cancel)
 				}
 				defer cancel()
+
 				_, err := client.Plan(ctx, c.req, noFile(t))
 				e, ok := errors.AsType[*cnierr.Error](err)
 				if name == "trickling header" && ok && e.Code == cnierr.Internal {
@@ -243,6 +247,7 @@ func TestPlanHoldsItsDeadline(t *testing.T) {
 			})
 		}
 	}
+
 	t.Run("already past", func(t *testing.T) {
 		client := dial(t, silent)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -306,11 +311,13 @@ func TestDialWaitsForABusyPeer(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer first.Close()
+
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Millisecond)
 	defer cancel()
 	if c, err := Dial(ctx, socket); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("second dial: %v, %v; want to wait until the deadline", c, err)
 	}
+
 	// Free the backlog while the third client waits.
 	time.AfterFunc(20*time.Millisecond, func() {
 		if conn, _, err := syscall.Accept(fd); err == nil {

@@ -26,6 +26,7 @@ func TestRecordedHandover(t *testing.T) {
 		IfNames:      []string{"eth0", "data0"},
 	}
 	want := Request{Version: 1, RequestID: "0c6f53c1-eth0/handover", Verb: "handover", Handover: &body}
+
 	var seen []Request
 	var out bytes.Buffer
 	err := Serve(bytes.NewReader(recorded(t, "handover.request")), &out, func(r Request) Response {
@@ -41,6 +42,7 @@ func TestRecordedHandover(t *testing.T) {
 	if !bytes.Equal(out.Bytes(), recorded(t, "handover.response")) {
 		t.Errorf("answered with %q", out.String())
 	}
+
 	var sent Request
 	c := dial(t, func(conn net.Conn) {
 		if Read(conn, &sent) == nil {

@@ -82,6 +82,7 @@ func recordedPlan() *plan.Plan {
 		}
 		return p
 	}
+
 	return &plan.Plan{
 		PodNamespace: "shop",
 		PodName:      "web",
@@ -172,6 +173,7 @@ func TestRecordedResponses(t *testing.T) {
 			_, _ = conn.Write(recorded(t, name+".response"))
 		}
 	})
+
 	var needs []plan.Need
 	p, err := c.Plan(t.Context(), recordedRequest(), func(n plan.Need) plan.File {
 		needs = append(needs, n)
@@ -188,6 +190,7 @@ func TestRecordedResponses(t *testing.T) {
 	if d := cmp.Diff(recordedPlan(), p, cmpopts.EquateComparable(netip.Addr{})); d != "" {
 		t.Error(d)
 	}
+
 	c.Close()
 	for i, name := range []string{"need", "need2", "plan"} {
 		var want Request

@@ -98,12 +98,14 @@ func TestReport(t *testing.T) {
 			return Response{Done: true}
 		})
 	})
+
 	for range 2 {
 		if _, err := c.Plan(t.Context(), testRequest, noFile(t)); err != nil || c.WantsReport() != wants {
 			t.Errorf("wants report: %v, %v", c.WantsReport(), err)
 		}
 		wants = false
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if err := c.Report(ctx, ReportRequest{PodName: "web"}); err != nil {
@@ -113,6 +115,7 @@ func TestReport(t *testing.T) {
 		t.Errorf("error %v", e)
 	}
 	c.Close()
+
 	if len(seen) != 4 || seen[0].TimeoutMS != 0 || seen[2].Report.PodName != "web" {
 		t.Fatalf("requests %+v", seen)
 	}
@@ -124,6 +127,7 @@ func TestReport(t *testing.T) {
 // A response that does not fit the request's verb is a protocol error.
 func TestReportErrors(t *testing.T) {
 	const nonsense = ": invalid response: expected exactly one of done and error"
+
 	for name, c := range map[string]struct{ answer, text string }{
 		"a plan":         {`{"version":1,"requestID":"-/report","plan":{}}`, nonsense},
 		"a need":         {`{"version":1,"requestID":"-/report","need":["confDir/a"]}`, nonsense},
@@ -144,6 +148,7 @@ func TestReportErrors(t *testing.T) {
 			}
 		})
 	}
+
 	cl := dial(t, func(conn net.Conn) {
 		var r Request
 		if Read(conn, &r) == nil {

@@ -45,6 +45,7 @@ func actAs(name string) int {
 		return 0
 	}
 	forever := func() { time.Sleep(time.Hour) }
+
 	var req Request
 	switch name {
 	case "good":

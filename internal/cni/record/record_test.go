@@ -42,6 +42,7 @@ func TestDecode(t *testing.T) {
 		Undone   bool
 		Deletes  int
 	}
+
 	for name, c := range map[string]struct {
 		boot   string
 		phases []journal.Phase

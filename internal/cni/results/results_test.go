@@ -36,6 +36,7 @@ func TestEncode(t *testing.T) {
 		{"1.1.0 to 0.2.0: the first address of each family", v110, "0.2.0", `{"cniVersion":"0.2.0","ip4":{"ip":"10.1.0.2/24","gateway":"10.1.0.1","routes":[{"dst":"0.0.0.0/0","gw":"10.1.0.1"}]},"ip6":{"ip":"fd01::2/64","routes":[{"dst":"fd02::/64","gw":"fd01::1"}]},"dns":{}}`},
 		{"1.1.0 to 0.4.0", v110, "0.4.0", `{"cniVersion":"0.4.0","interfaces":[{"name":"net1","mac":"02:00:00:00:00:01","sandbox":"/ns"}],"ips":[{"version":"4","interface":0,"address":"10.1.0.2/24","gateway":"10.1.0.1"},{"version":"4","interface":0,"address":"10.1.0.3/24"},{"version":"6","interface":0,"address":"fd01::2/64"}],"routes":[{"dst":"0.0.0.0/0","gw":"10.1.0.1","table":254},{"dst":"fd02::/64","gw":"fd01::1"}],"dns":{}}`},
 	}
+
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			confVersion := test.version
@@ -52,6 +53,7 @@ func TestEncode(t *testing.T) {
 			}
 		})
 	}
+
 	r, err := results.Parse([]byte(v110), "")
 	if err != nil {
 		t.Fatal(err)
@@ -189,11 +191,13 @@ func FuzzParse(f *testing.F) {
 			f.Add([]byte(seed), version)
 		}
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte, confVersion string) {
 		r, err := results.Parse(b, confVersion)
 		if err != nil {
 			return
 		}
+
 		for _, version := range results.Versions() {
 			out, err := r.Encode(version)
 			if err != nil {

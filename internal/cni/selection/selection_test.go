@@ -67,6 +67,7 @@ func TestJSONForm(t *testing.T) {
 		{Index: 1, Namespace: "other", Name: "netb", SplitName: true, DefaultRoute: []netip.Addr{}, CNIArgs: json.RawMessage("{}")},
 		{Index: 2, Name: "x", Interface: "old"},
 	}
+
 	got, warnings, err := selection.Parse(text)
 	if err != nil {
 		t.Fatal(err)

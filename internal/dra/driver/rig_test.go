@@ -144,6 +144,7 @@ func (r *rig) run() {
 		Log:         slog.New(slog.DiscardHandler),
 	})
 	r.driver.Connect([]driver.Kind{{Manager: m, Configure: m.configure}}, r, r)
+
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)
 	go func() { done <- r.driver.Run(ctx) }()

@@ -52,6 +52,7 @@ func TestDeletedSlicesShow(t *testing.T) {
 			}
 			return ""
 		}
+
 		a := newDesiredSlices(deaf{})
 		a.set(resourceslice.DriverResources{Pools: map[string]resourceslice.Pool{"n1/fast": {Slices: []resourceslice.Slice{{Devices: slice.Spec.Devices}}}}})
 		ctx, cancel := context.WithCancel(t.Context())
@@ -63,6 +64,7 @@ func TestDeletedSlicesShow(t *testing.T) {
 		if text := shows(); text != "" {
 			t.Fatalf("slices are complete, but got problem %q", text)
 		}
+
 		if err := all.Delete(t.Context(), "s", metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
@@ -73,6 +75,7 @@ func TestDeletedSlicesShow(t *testing.T) {
 		if text := shows(); !strings.Contains(text, "is missing 1 of 1 devices, including n1/fast/dummy0") || !strings.Contains(text, "admission says no") {
 			t.Errorf("status is %q", text)
 		}
+
 		if _, err := all.Create(t.Context(), slice, metav1.CreateOptions{}); err != nil {
 			t.Fatal(err)
 		}

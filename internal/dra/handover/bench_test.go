@@ -81,6 +81,7 @@ func (r *real) hangPrepares(t testing.TB) {
 		Log:      log,
 	})
 	check(t, err)
+
 	ctx, cancel := context.WithCancel(context.Background())
 	var all sync.WaitGroup
 	t.Cleanup(func() {
@@ -91,6 +92,7 @@ func (r *real) hangPrepares(t testing.TB) {
 	check(t, claims.Recover(ctx))
 	all.Go(func() { _ = dummies.Run(ctx, r.store.OnDevices(device.Dummy)) })
 	<-r.store.Initialized()
+
 	plugin := claims.Plugin(driver)
 	for i := range prepares {
 		c := dummyClaim(i, driver)

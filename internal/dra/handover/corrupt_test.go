@@ -62,6 +62,7 @@ func TestBrokenRecordIsTriedAgain(t *testing.T) {
 			s, _ := r.sandbox("s1")
 			_, err := r.h.Attach(t.Context(), s)
 			must(t, err)
+
 			path := filepath.Join(r.dir, "handovers", "s1.jsonl")
 			text, err := os.ReadFile(path)
 			must(t, err)
@@ -69,6 +70,7 @@ func TestBrokenRecordIsTriedAgain(t *testing.T) {
 			for _, method := range []string{"Move", "Restore"} {
 				r.kernel.Fail(method, errors.New("injected fault"))
 			}
+
 			for range 2 {
 				r.open()
 				if err := end(r, s); err == nil {
@@ -81,6 +83,7 @@ func TestBrokenRecordIsTriedAgain(t *testing.T) {
 			if len(kept) != 1 {
 				t.Errorf("quarantine contains %q", kept)
 			}
+
 			for _, method := range []string{"Move", "Restore"} {
 				r.kernel.Fail(method, nil)
 			}
@@ -109,6 +112,7 @@ func TestBrokenRecordOfARunningSandbox(t *testing.T) {
 				s, ns := r.sandbox("s1")
 				_, err := r.h.Attach(t.Context(), s)
 				must(t, err)
+
 				if !whole {
 					link, err := r.kernel.LinkOf(ns, kerneltest.VFAddr(pf, 1))
 					must(t, err)
@@ -119,6 +123,7 @@ func TestBrokenRecordOfARunningSandbox(t *testing.T) {
 				text, err := os.ReadFile(path)
 				must(t, err)
 				must(t, os.WriteFile(path, []byte(damage(string(text))), 0o600))
+
 				r.open()
 				must(t, r.h.Recover(t.Context()))
 				if whole {
@@ -132,6 +137,7 @@ func TestBrokenRecordOfARunningSandbox(t *testing.T) {
 						t.Errorf("given are %v", given)
 					}
 				}
+
 				r.kernel.Fail("Move", nil)
 				r.is("interfaces", r.names(ns), []string{"sriov0", "sriov1"})
 				must(t, r.h.Return(t.Context(), "c1", "p1"))

@@ -254,7 +254,9 @@ func TestRefused(t *testing.T) {
 			s, ns := r.sandbox("s1")
 			c.edit(r, &s, ns)
 			r.remember()
+
 			_, err := r.h.Attach(t.Context(), s)
+
 			if err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Fatalf("error is %v, not %q", err, c.want)
 			}
@@ -394,6 +396,7 @@ func TestReturnMeetsAttach(t *testing.T) {
 			r.vf(0, "c1", "p1", "sriov0")
 			r.remember()
 			s, _ := r.sandbox("s1")
+
 			synctest.Test(t, func(t *testing.T) {
 				var freed error
 				var freeing sync.WaitGroup
@@ -419,6 +422,7 @@ func TestReturnMeetsAttach(t *testing.T) {
 					t.Error("Attach succeeded for a released claim")
 				}
 			})
+
 			r.unchanged()
 			r.is("records", r.records(), nil)
 		})
@@ -498,6 +502,7 @@ func TestCrash(t *testing.T) {
 			s, ns := r.sandbox("s1")
 			_, err := r.h.Attach(t.Context(), s)
 			must(t, err)
+
 			// The record has the intent, two lines per link and a final line. Cut it short.
 			path := filepath.Join(r.dir, "handovers", "s1.jsonl")
 			text, err := os.ReadFile(path)
@@ -520,6 +525,7 @@ func TestCrash(t *testing.T) {
 				_, err = r.kernel.Move(ns, link.Index, kernel.Namespace{}, "ens1f0v0")
 				must(t, err)
 			}
+
 			r.open()
 			must(t, r.h.Recover(t.Context()))
 			if cut == 6 {
@@ -527,6 +533,7 @@ func TestCrash(t *testing.T) {
 			} else {
 				r.is("interfaces", r.names(ns), nil)
 			}
+
 			_, err = r.h.Attach(t.Context(), s)
 			must(t, err)
 			r.is("interfaces", r.names(ns), []string{"sriov0", "sriov1"})

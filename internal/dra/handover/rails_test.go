@@ -89,6 +89,7 @@ func TestEveryRailKeepsItsRouteAndCarriesItsOwnTraffic(t *testing.T) {
 			own := func(rail int) netip.Prefix { return netip.MustParsePrefix(fmt.Sprintf(c.subnet, rail+1, 2)) }
 			gateway := func(rail int) netip.Prefix { return netip.MustParsePrefix(fmt.Sprintf(c.subnet, rail+1, 1)) }
 			destination := netip.MustParsePrefix(c.destination)
+
 			p := newRailPod(t, func(rail int, row *device.Allocation) {
 				row.Addrs = []netip.Prefix{own(rail)}
 				row.Routes = []kernel.StaticRoute{{Destination: destination, Gateway: gateway(rail).Addr()}}
@@ -98,6 +99,7 @@ func TestEveryRailKeepsItsRouteAndCarriesItsOwnTraffic(t *testing.T) {
 				p.onPeer(t, fmt.Sprintf("address add %s dev peer%d nodad", gateway(rail), rail+1))
 			}
 			remote := netip.MustParseAddr(c.remote)
+
 			main := p.ip(t, "-4 route") + p.ip(t, "-6 route")
 			for rail := range railCount {
 				link, peer := fmt.Sprint("net", rail), fmt.Sprint("peer", rail+1)

@@ -109,6 +109,7 @@ func newReal(t testing.TB, count int) *real {
 	check(t, err)
 	t.Cleanup(func() { check(t, onHost.Close()) })
 	peers := kerneltest.Netns(t)
+
 	made := 0
 	w := &wires{kernel: machine, make: func(name string) error {
 		made++
@@ -123,10 +124,12 @@ func newReal(t testing.TB, count int) *real {
 		})
 		return onHost.AddVeth(name, peers, fmt.Sprint("peer", made))
 	}}
+
 	log := slog.New(slog.DiscardHandler)
 	r := &real{kernel: machine, peers: peers}
 	r.store, err = state.New(log, device.Dummy)
 	check(t, err)
+
 	for i := range count {
 		d := devicetest.Device{ID: fmt.Sprintf("wire%03d", i), Kind: "wire", KernelIfaceName: fmt.Sprintf("wire%03d", i)}
 		_, err := w.Setup(t.Context(), d, v2alpha1.DeviceConfig{}, nil)
@@ -143,6 +146,7 @@ func newReal(t testing.TB, count int) *real {
 		r.rows = append(r.rows, row)
 		r.store.Put(row)
 	}
+
 	r.config = handover.Config{
 		StateDir:  t.TempDir(),
 		Managers:  map[device.ManagerType]device.Manager{"wire": w},

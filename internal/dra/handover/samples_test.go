@@ -28,10 +28,12 @@ func TestRecordOfVersion1(t *testing.T) {
 	if sum := sha256.Sum256(data); hex.EncodeToString(sum[:]) != "e474d8c59b63ccb2407526491e8a9d836e96e9710db79f6b3f72ec61f883d967" {
 		t.Errorf("the sample was changed: %x", sum)
 	}
+
 	r := newRig(t)
 	r.remember()
 	dir := filepath.Join(r.dir, statedir.Handovers)
 	must(t, os.WriteFile(filepath.Join(dir, "0c6f53c1.jsonl"), data, 0o600))
+
 	records, err := journal.Open(dir, statedir.Handovers)
 	must(t, err)
 	defer records.Close()
@@ -62,6 +64,7 @@ func TestRecordOfVersion1(t *testing.T) {
 	if last := state.Phases[len(state.Phases)-1]; len(state.Phases) != 3 || last.Phase != journal.Done || last.Item != journal.WholeCall {
 		t.Errorf("phases: %+v", state.Phases)
 	}
+
 	must(t, r.h.Recover(t.Context()))
 	r.is("records", r.records(), nil)
 	r.unchanged()

@@ -39,6 +39,7 @@ func vfs(t *testing.T, machine *kernel.Host, count int) (pf pci.Function, all []
 	if pf.Addr == "" {
 		t.Fatal("the machine has no PF")
 	}
+
 	link, err := machine.LinkOf(kernel.Namespace{}, pf.Addr)
 	check(t, err)
 	check(t, machine.SetUp(kernel.Namespace{}, link.Index, true))
@@ -47,6 +48,7 @@ func vfs(t *testing.T, machine *kernel.Host, count int) (pf pci.Function, all []
 	t.Cleanup(func() { check(t, machine.SetNumVFs(pf.Addr, 0)) })
 	pf, err = machine.Function(pf.Addr)
 	check(t, err)
+
 	for i := range count {
 		eventually.True(t, fmt.Sprintf("VF %d has a link", i), func() bool {
 			functions, err := machine.Functions()
@@ -73,10 +75,12 @@ func newVFs(t *testing.T) (r *real, pf pci.Function, addrs []pci.Addr) {
 	check(t, err)
 	t.Cleanup(func() { check(t, machine.Close()) })
 	pf, addrs = vfs(t, machine, 2)
+
 	log := slog.New(slog.NewTextHandler(t.Output(), nil))
 	manager := sriov.New(sriov.Config{Kernel: machine, Log: log})
 	store, err := state.New(log)
 	check(t, err)
+
 	for i, addr := range addrs {
 		link, err := machine.LinkOf(kernel.Namespace{}, addr)
 		check(t, err)
@@ -85,6 +89,7 @@ func newVFs(t *testing.T) (r *real, pf pci.Function, addrs []pci.Addr) {
 		dev, err := manager.RestoreDevice(fmt.Appendf(nil,
 			`{"Addr":%q,"Driver":%q,"PFName":%q,"VFID":%d,"KernelIfaceName":%q}`, addr, f.Driver, pf.Netdevs[0], f.VFID, link.Name))
 		check(t, err)
+
 		config := v2alpha1.DeviceConfig{PodIfName: fmt.Sprint("net", i), VLAN: 100}
 		saved, err := manager.Inspect(dev, config)
 		check(t, err)
@@ -101,6 +106,7 @@ func newVFs(t *testing.T) (r *real, pf pci.Function, addrs []pci.Addr) {
 			Saved:          saved,
 		})
 	}
+
 	h, err := handover.New(handover.Config{
 		StateDir: t.TempDir(),
 		Managers: map[device.ManagerType]device.Manager{device.SRIOV: manager},

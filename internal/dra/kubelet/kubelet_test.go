@@ -88,6 +88,7 @@ func start(t *testing.T, edit func(*kubelet.Config)) *rig {
 		statuses: make(chan kubelet.Status, 1000),
 		client:   kubelettest.API(node),
 	}
+
 	cfg := kubelet.Config{
 		Driver:      driver,
 		Node:        node,
@@ -106,6 +107,7 @@ func start(t *testing.T, edit func(*kubelet.Config)) *rig {
 		edit(&cfg)
 	}
 	rig.r = kubelet.New(cfg, slog.New(slog.DiscardHandler))
+
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- rig.r.Run(ctx) }()

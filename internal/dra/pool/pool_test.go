@@ -61,6 +61,7 @@ func TestAssign(t *testing.T) {
 	mlx := v2alpha1.DeviceFilter{Drivers: []string{"mlx5_core"}}
 	ens := v2alpha1.DeviceFilter{PFNames: []string{"ens1f0"}}
 	every, none := v2alpha1.DeviceFilter{}, v2alpha1.DeviceFilter{Drivers: []string{"other"}}
+
 	for _, c := range []struct {
 		name        string
 		devices     []device.Device
@@ -230,6 +231,7 @@ func TestAssignProperties(t *testing.T) {
 		}
 		return p
 	})
+
 	rapid.Check(t, func(t *rapid.T) {
 		configs := rapid.SliceOfNDistinct(config, 0, 3, func(p v2alpha1.DevicePool) string { return p.Name }).Draw(t, "pools")
 		var devices []device.Device
@@ -243,7 +245,9 @@ func TestAssignProperties(t *testing.T) {
 			rows = append(rows, a)
 			pinned[a.DeviceName] = append(pinned[a.DeviceName], a.Pool)
 		}
+
 		got := pool.Assign(devices, rows, configs)
+
 		in := map[string]string{}
 		for p, list := range got.Pools {
 			if !slices.ContainsFunc(configs, func(c v2alpha1.DevicePool) bool { return c.Name == p && c.Filter != nil }) {
@@ -268,6 +272,7 @@ func TestAssignProperties(t *testing.T) {
 				t.Fatalf("%s: withheld %t, offered %t", name, held, offered)
 			}
 		}
+
 		// Prepared devices that are not reported are taken from the first allocation: those stay in order.
 		again := pool.Assign(rapid.Permutation(devices).Draw(t, "order"), rows, rapid.Permutation(configs).Draw(t, "order of pools"))
 		if d := cmp.Diff(got, again, cmpopts.EquateEmpty()); d != "" {

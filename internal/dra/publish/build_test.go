@@ -110,6 +110,7 @@ func TestNoFalseResourceName(t *testing.T) {
 func TestBuild(t *testing.T) {
 	long := strings.Repeat("x", 65)
 	list := vf("list", device.Attributes{"numbers": {IntValues: []int64{1, 2}}})
+
 	for _, c := range []struct {
 		name        string
 		config      Config
@@ -209,6 +210,7 @@ func TestBuild(t *testing.T) {
 			if c.config.Node == "" {
 				c.config.Node = "n1"
 			}
+
 			got, problems := Build(c.config, c.devices, c.allocations, resourceslice.DriverResources{})
 			if d := cmp.Diff(c.want, sizes(got)); d != "" {
 				t.Errorf("slices (-want +got):\n%s", d)
@@ -230,6 +232,7 @@ func TestInvalidDevices(t *testing.T) {
 		}
 		return a
 	}
+
 	for _, c := range []struct {
 		name   string // of the device
 		attrs  device.Attributes
@@ -275,6 +278,7 @@ func TestInvalidDevices(t *testing.T) {
 			good := vf("good", device.Attributes{"pfName": text("ens1f0")})
 			got, problems := Build(config, []device.Device{vf(c.name, c.attrs), good}, nil, resourceslice.DriverResources{})
 			validate(t, config, got)
+
 			want, reason := 2, ""
 			if c.reason != "" {
 				want = 1
@@ -310,10 +314,12 @@ func TestEqual(t *testing.T) {
 		}
 		return r
 	}
+
 	first := build(nil)
 	if !equal(first, build(nil)) {
 		t.Error("identical results compare unequal")
 	}
+
 	for name, change := range map[string]func(*Config, *devicetest.Device){
 		"node": func(c *Config, _ *devicetest.Device) { c.Node = "n2" },
 		"pool": func(c *Config, _ *devicetest.Device) { c.Pools = everything("q") },
@@ -359,6 +365,7 @@ func TestBuildFromBefore(t *testing.T) {
 		return device.Attributes{"a": text("1"), "b": text("2"), "pool": text("not its own")}
 	}
 	config := Config{Driver: driver, Node: "n1", Pools: everything("p")}
+
 	for name, change := range map[string]func(*Config, *devicetest.Device){
 		"nothing":            func(*Config, *devicetest.Device) {},
 		"a value":            func(_ *Config, d *devicetest.Device) { d.Attrs["a"] = text("9") },
@@ -376,8 +383,10 @@ func TestBuildFromBefore(t *testing.T) {
 		d := vf("v", base())
 		change(&c, &d)
 		devices := []device.Device{vf("u", base()), d}
+
 		got, gotProblems := Build(c, devices, nil, before)
 		want, wantProblems := Build(c, devices, nil, resourceslice.DriverResources{})
+
 		if d := cmp.Diff(want, got); d != "" {
 			t.Errorf("%s (-fresh +incremental):\n%s", name, d)
 		}

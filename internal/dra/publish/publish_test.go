@@ -157,6 +157,7 @@ func TestRefusedIsTriedAgain(t *testing.T) {
 			defer r.mu.Unlock()
 			r.fail = err
 		}
+
 		fail(errors.New("no such node"))
 		begin := time.Now()
 		one := map[string][]int{"n1/a": {1}}
@@ -164,6 +165,7 @@ func TestRefusedIsTriedAgain(t *testing.T) {
 		r.expect(t, "first", one)
 		time.Sleep(30 * time.Second)
 		r.expect(t, "in half a minute", one, one, one, one)
+
 		var tries []time.Duration
 		for _, at := range r.times {
 			tries = append(tries, at.Sub(begin))
@@ -172,11 +174,14 @@ func TestRefusedIsTriedAgain(t *testing.T) {
 		if d := cmp.Diff(want, tries); d != "" {
 			t.Errorf("tries (-want +got):\n%s", d)
 		}
+
 		store.OnDevices(device.Dummy)(dummies(2))
 		r.expect(t, "a change is tried at once", map[string][]int{"n1/a": {2}})
+
 		fail(nil)
 		time.Sleep(2 * time.Minute)
 		r.expect(t, "repaired with a single update", map[string][]int{"n1/a": {2}})
+
 		fail(errors.New("again"))
 		store.OnDevices(device.Dummy)(dummies(1))
 		r.expect(t, "refused", one)
@@ -221,12 +226,15 @@ func TestPauses(t *testing.T) {
 				t.Errorf("%s: pauses (-want +got):\n%s", what, d)
 			}
 		}
+
 		refuse(errors.New("no"))
 		r.Set(Config{Driver: driver, Node: "n1", Pools: everything("a")})
 		time.Sleep(5 * time.Minute)
 		check("five minutes", 1, 2, 4, 8, 16, 32, 60, 60, 60)
+
 		refuse(nil)
 		time.Sleep(2 * time.Minute)
+
 		refuse(errors.New("no"))
 		r.Set(Config{Driver: driver, Node: "n1", Pools: everything("b")})
 		time.Sleep(10 * time.Second)
@@ -258,6 +266,7 @@ func TestProblemsAreLoggedOnce(t *testing.T) {
 		report := store.OnDevices(device.Dummy)
 		r := start(t, store)
 		r.Set(Config{Driver: driver, Node: "n1", Pools: everything("b", "a")})
+
 		logged := func(what string, want ...string) {
 			t.Helper()
 			synctest.Wait()
@@ -277,6 +286,7 @@ func TestProblemsAreLoggedOnce(t *testing.T) {
 			return `ERROR msg="device or pool is not published as configured" kind=conflict pool=a device=` + name +
 				` reason="it matches the filters of several pools: [\"a\" \"b\"]; make the filters disjoint"`
 		}
+
 		logged("no devices")
 		report(dummies(1))
 		logged("one", conflict("dummy0"))
@@ -287,6 +297,7 @@ func TestProblemsAreLoggedOnce(t *testing.T) {
 		if o := r.outcomes[len(r.outcomes)-1]; len(o.Problems) != 0 {
 			t.Errorf("problems %q of no device", problemTexts(o.Problems))
 		}
+
 		store.Put(device.Allocation{DeviceName: "dummy0", Manager: device.Dummy, Pool: "old", PreparedDevice: dummies(1)[0]})
 		logged("of a pool that is gone: no fault",
 			`ERROR msg="device or pool is not published as configured" kind=conflict pool="" device=dummy0 reason="it matches the filters of several pools: [\"a\" \"b\"]; make the filters disjoint"`,

@@ -29,6 +29,7 @@ func validate(t interface {
 	subdomain := regexp.MustCompile(`^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$`)
 	label := regexp.MustCompile(`^[a-z0-9]([-a-z0-9]*[a-z0-9])?$`)
 	seen := map[string]string{}
+
 	if len(r.Pools) > 0 && (!subdomain.MatchString(c.Driver) || len(c.Driver) > 63) {
 		t.Errorf("slices of driver %q", c.Driver)
 	}
@@ -44,6 +45,7 @@ func validate(t interface {
 		if len(pool.Slices) == 0 {
 			t.Errorf("pool %s has no slice", name)
 		}
+
 		for i, s := range pool.Slices {
 			limit := 128
 			for _, d := range s.Devices {
@@ -74,6 +76,7 @@ func validateAttributes(t interface {
 	domain := regexp.MustCompile(`^[a-zA-Z0-9]([-a-zA-Z0-9]*[a-zA-Z0-9])?(\.[a-zA-Z0-9]([-a-zA-Z0-9]*[a-zA-Z0-9])?)*$`)
 	id := regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 	semver := regexp.MustCompile(`^(0|[1-9]\d*)\.(0|[1-9]\d*)\.(0|[1-9]\d*)(-(0|[1-9]\d*|\d*[a-zA-Z-][0-9a-zA-Z-]*)(\.(0|[1-9]\d*|\d*[a-zA-Z-][0-9a-zA-Z-]*))*)?(\+[0-9a-zA-Z-]+(\.[0-9a-zA-Z-]+)*)?$`)
+
 	values := 0
 	if len(d.Attributes) > 32 {
 		t.Errorf("device %s has %d attributes", d.Name, len(d.Attributes))
@@ -89,6 +92,7 @@ func validateAttributes(t interface {
 		if len(last) > 32 || !id.MatchString(last) {
 			t.Errorf("attribute name %q", name)
 		}
+
 		kinds := 0
 		texts, versions := a.StringValues, a.VersionValues
 		if a.StringValue != nil {
@@ -114,6 +118,7 @@ func validateAttributes(t interface {
 		}
 		values += scalars
 		lists = lists || kinds > scalars
+
 		if kinds != 1 {
 			t.Errorf("attribute %s has %d kinds of value", name, kinds)
 		}
@@ -128,6 +133,7 @@ func validateAttributes(t interface {
 			}
 		}
 	}
+
 	if values > 48 {
 		t.Errorf("device %s has %d values", d.Name, values)
 	}

@@ -29,6 +29,7 @@ func TestRecordOfVersion1(t *testing.T) {
 	if sum := sha256.Sum256(data); hex.EncodeToString(sum[:]) != "efc258b10959d578af23e251c376f5be08d178169e796bef378efe2b23118d3a" {
 		t.Errorf("the sample was changed: %x", sum)
 	}
+
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, filepath.Base(name)), data, 0o600); err != nil {
 		t.Fatal(err)
@@ -42,6 +43,7 @@ func TestRecordOfVersion1(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var claim record.Claim
 	if err := json.Unmarshal(state.Intents[0].Body, &claim); err != nil {
 		t.Fatal(err)
@@ -66,6 +68,7 @@ func TestRecordOfVersion1(t *testing.T) {
 	}, claim); diff != "" {
 		t.Error(diff)
 	}
+
 	var prepared record.Prepared
 	if len(state.Phases) != 3 || json.Unmarshal(state.Phases[1].Result, &prepared) != nil {
 		t.Fatalf("phases: %+v", state.Phases)

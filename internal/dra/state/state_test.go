@@ -184,6 +184,7 @@ func TestAllocations(t *testing.T) {
 func TestChanged(t *testing.T) {
 	s := newStore(t, device.SRIOV)
 	a := alloc("p", "v", "c1", "p1")
+
 	for _, step := range []struct {
 		name string
 		do   func()
@@ -266,6 +267,7 @@ func exampleStore(t *testing.T) *Store {
 		KernelIfaceName: "ens1f0v1",
 	}
 	s.OnDevices(device.SRIOV)([]device.Device{dev})
+
 	a := device.Allocation{
 		DeviceName:     "0000-03-00-1",
 		Manager:        device.SRIOV,
@@ -392,6 +394,7 @@ func TestStoreAgainstModel(t *testing.T) {
 		name, pool := rapid.SampledFrom([]string{"a", "a-1", "b", "c"}), rapid.SampledFrom([]string{"p", "q"})
 		found := map[string]devicetest.Device{}
 		rows := map[device.Key]device.Allocation{}
+
 		t.Repeat(map[string]func(*rapid.T){
 			"report": func(t *rapid.T) {
 				clear(found)
@@ -431,6 +434,7 @@ func TestStoreAgainstModel(t *testing.T) {
 				if d := cmp.Diff(want, got); d != "" {
 					t.Fatalf("inventory (-want +got):\n%s", d)
 				}
+
 				kept := map[device.Key]device.Allocation{}
 				for _, a := range s.Allocations() {
 					kept[a.Key()] = a

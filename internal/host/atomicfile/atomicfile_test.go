@@ -116,6 +116,7 @@ func TestSideBySide(t *testing.T) {
 	if err := atomicfile.File(path, 0o600, bytes.NewReader(content(0))); err != nil {
 		t.Fatal(err)
 	}
+
 	var writers, others sync.WaitGroup
 	done := make(chan struct{})
 	for i := range 3 {
@@ -151,6 +152,7 @@ func TestSideBySide(t *testing.T) {
 	writers.Wait()
 	close(done)
 	others.Wait()
+
 	if _, err := atomicfile.Leftovers(path); err != nil {
 		t.Error(err)
 	}

@@ -81,6 +81,7 @@ func TestNotAFileForMany(t *testing.T) {
 	s := newStore(t)
 	must(t, os.Mkdir(s.Path("k"), 0o700))
 	must(t, os.MkdirAll(filepath.Join(s.Path("k")+".tmp", "in it"), 0o700))
+
 	var reports atomic.Int64
 	var all sync.WaitGroup
 	for range 16 {
@@ -100,6 +101,7 @@ func TestNotAFileForMany(t *testing.T) {
 		})
 	}
 	all.Wait()
+
 	if reports.Load() > 1 {
 		t.Errorf("corruption was reported %d times", reports.Load())
 	}

@@ -293,6 +293,7 @@ func FuzzParse(f *testing.F) {
 	} {
 		f.Add(seed)
 	}
+
 	f.Fuzz(func(t *testing.T, data []byte) {
 		st, whole, err := parse(data, testKind, "k")
 		if whole > len(data) || st.Empty != (len(data) == 0) {
@@ -308,6 +309,7 @@ func FuzzParse(f *testing.F) {
 		if err != nil || n != whole || !cmp.Equal(st, again) {
 			t.Fatalf("without the torn line: %d bytes, %v, %s", n, err, cmp.Diff(st, again))
 		}
+
 		// A decoded record survives being encoded and decoded again.
 		var lines []byte
 		for _, in := range st.Intents {

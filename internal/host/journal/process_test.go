@@ -301,6 +301,7 @@ func fill(dir string, full syscall.Errno) error {
 	if err != nil {
 		return err
 	}
+
 	large := json.RawMessage(`"` + strings.Repeat("x", 200<<10) + `"`)
 	if err := r.Begin(Intent{Body: large}); !errors.Is(err, full) {
 		return fmt.Errorf("beginning a large record: %w", err)
@@ -314,6 +315,7 @@ func fill(dir string, full syscall.Errno) error {
 	if err := r.Begin(Intent{}); err != nil {
 		return fmt.Errorf("replacing it with one of another size: %w", err)
 	}
+
 	phases := 0
 	for ; ; phases++ {
 		if err = r.Append(Phase{Phase: Done, Result: large[:3000:3000][:2999]}); err == nil {
@@ -329,6 +331,7 @@ func fill(dir string, full syscall.Errno) error {
 	if err := r.Extend(Intent{Body: large}); !errors.Is(err, full) {
 		return fmt.Errorf("extending: %w", err)
 	}
+
 	st, err := s.Read("k")
 	if err != nil || len(st.Phases) != phases || len(st.Intents) != 1 || len(r.State().Phases) != phases {
 		return fmt.Errorf("reading: %d phases of %d: %w", len(st.Phases), phases, err)
@@ -336,6 +339,7 @@ func fill(dir string, full syscall.Errno) error {
 	if content, err := os.ReadFile(s.Path("k")); err != nil || !strings.HasSuffix(string(content), frameSuffix) {
 		return errors.Join(err, errors.New("a failed write left part of a line"))
 	}
+
 	// Small writes succeed once there is space, and nothing is corrupt.
 	small := r.Append(Phase{Phase: Undone})
 	if small != nil && !errors.Is(small, full) {
@@ -347,6 +351,7 @@ func fill(dir string, full syscall.Errno) error {
 	if r, err = s.TryAcquire("k"); err != nil {
 		return err
 	}
+
 	if err := errors.Join(r.Forget(), r.Close()); err != nil {
 		return err
 	}

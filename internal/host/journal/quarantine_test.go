@@ -21,6 +21,7 @@ func TestCorruptRecordGoesToQuarantine(t *testing.T) {
 	s := newStore(t)
 	in := testIntent("k")
 	data := append(lineOf(t, in), "garbage\n"...)
+
 	for name, get := range map[string]func() (*Record, error){
 		"acquire": func() (*Record, error) { return s.Acquire(t.Context(), "k") },
 		"try":     func() (*Record, error) { return s.TryAcquire("k") },
@@ -29,6 +30,7 @@ func TestCorruptRecordGoesToQuarantine(t *testing.T) {
 		if _, err := s.Read("k"); err == nil || !strings.Contains(err.Error(), s.Path("k")) {
 			t.Errorf("%s: reading: %v", name, err)
 		}
+
 		r, err := get()
 		corrupt, ok := errors.AsType[*CorruptError](err)
 		if !ok || r == nil {
@@ -37,6 +39,7 @@ func TestCorruptRecordGoesToQuarantine(t *testing.T) {
 		if corrupt.Line != 2 || !cmp.Equal(corrupt.State, State{Intents: []Intent{in}}) {
 			t.Errorf("%s: line %d, salvaged %+v", name, corrupt.Line, corrupt.State)
 		}
+
 		kept, err := os.ReadFile(corrupt.Path)
 		must(t, err)
 		if !bytes.Equal(kept, data) || filepath.Dir(corrupt.Path) != s.QuarantineDir() {
@@ -54,6 +57,7 @@ func TestCorruptRecordGoesToQuarantine(t *testing.T) {
 		if _, err := s.TryAcquire("k"); !errors.Is(err, ErrBusy) {
 			t.Errorf("%s: the record is not locked: %v", name, err)
 		}
+
 		must(t, r.Begin(in))
 		wantState(t, s, "k", State{Intents: []Intent{in}})
 		must(t, r.Forget())

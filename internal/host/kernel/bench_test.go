@@ -124,6 +124,7 @@ func newVFs(t *testing.T, r rule) bench {
 	b := &realBench{Host: openHost(t)}
 	all, err := b.Functions()
 	must(t, err)
+
 	for _, f := range all {
 		if f.TotalVFs == 0 {
 			continue
@@ -146,6 +147,7 @@ func newVFs(t *testing.T, r rule) bench {
 			t.Fatalf("cannot reset the VFs of %s", f.Addr)
 		}
 	}
+
 	if len(b.pfs) < 2 {
 		t.Fatalf("the machine has %d PFs: %v", len(b.pfs), all)
 	}

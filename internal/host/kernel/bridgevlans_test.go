@@ -28,11 +28,13 @@ func TestVLANsAreReadOnlyAfterAChangeOfABridge(t *testing.T) {
 		must(t, err)
 		return table.HasVLANs()
 	}
+
 	// The kernel may notify the setup late.
 	eventually.True(t, "the periodic listing to keep the VLANs", func() bool { return keeps(table.Age) })
 	eventually.True(t, "a change of another link to keep the VLANs", func() bool {
 		return keeps(func() { onHost(t, "link set vother up; link set vother down") })
 	})
+
 	for name, change := range map[string]func(){
 		"the bridge":                  func() { onHost(t, "link set vbr mtu 1300") },
 		"a port":                      func() { onHost(t, "link set vport mtu 1400") },

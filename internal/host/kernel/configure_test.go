@@ -25,6 +25,7 @@ func TestConfigure(t *testing.T) {
 	ns := kernel.Namespace{Path: n.Path()}
 	before, err := m.Link(ns, "net1")
 	must(t, err)
+
 	prefix, addr := netip.MustParsePrefix, netip.MustParseAddr
 	config := kernel.LinkConfig{
 		MAC:     net.HardwareAddr{2, 0, 0, 0, 0, 7},
@@ -40,9 +41,11 @@ func TestConfigure(t *testing.T) {
 			{Destination: prefix("fd08::/64")},
 		},
 	}
+
 	for range 2 {
 		must(t, m.Configure(ns, before.Index, config))
 	}
+
 	got := ip(t, n, "address show net1") + ip(t, n, "route show dev net1") + ip(t, n, "-6 route show dev net1") + ip(t, n, "route show table 100")
 	for _, want := range []string{
 		",UP", "mtu 1400", "02:00:00:00:00:07", "192.0.2.10/24", "2001:db8::10/64",
@@ -53,6 +56,7 @@ func TestConfigure(t *testing.T) {
 			t.Errorf("missing %q in:\n%s", want, got)
 		}
 	}
+
 	if m.Configure(ns, before.Index, kernel.LinkConfig{Sysctls: []kernel.Sysctl{{Family: kernel.IPv4, Name: "../eth0/tag", Value: "77"}}}) == nil {
 		t.Error("set another interface's sysctl")
 	}
@@ -60,6 +64,7 @@ func TestConfigure(t *testing.T) {
 	if string(out) != "ipv4/conf/net1/tag\nipv6/conf/net1/hop_limit\n" {
 		t.Errorf("changed sysctls: %q, %v", out, err)
 	}
+
 	must(t, m.CheckSysctl(config.Sysctls[0]))
 	if m.CheckSysctl(kernel.Sysctl{Family: kernel.IPv4, Name: "hop_limit"}) == nil {
 		t.Error("accepted an unknown sysctl")

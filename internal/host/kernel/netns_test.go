@@ -86,6 +86,7 @@ func TestListenUDP(t *testing.T) {
 			must(t, n.AddAddr("x", netip.MustParsePrefix(p)))
 		}
 	}
+
 	for i := range ends[a] {
 		from, to := netip.MustParsePrefix(ends[a][i]).Addr(), netip.MustParsePrefix(ends[b][i]).Addr()
 		receiver, err := b.ListenUDP(t.Context(), "x", netip.AddrPortFrom(to, 0))
@@ -94,6 +95,7 @@ func TestListenUDP(t *testing.T) {
 		sender, err := a.ListenUDP(t.Context(), "x", netip.AddrPortFrom(from, 0))
 		must(t, err)
 		defer sender.Close()
+
 		_, err = sender.WriteToUDPAddrPort([]byte("hello"), netip.MustParseAddrPort(receiver.LocalAddr().String()))
 		must(t, err)
 		must(t, receiver.SetReadDeadline(time.Now().Add(5*time.Second)))
@@ -103,6 +105,7 @@ func TestListenUDP(t *testing.T) {
 			t.Errorf("got %q from %v: %v", buf[:got], src, err)
 		}
 	}
+
 	if _, err := a.ListenUDP(context.Background(), "none", netip.MustParseAddrPort("10.0.0.1:0")); !errors.Is(err, unix.ENODEV) {
 		t.Errorf("missing link: got %v", err)
 	}

@@ -117,6 +117,7 @@ func (p *port) receive() (f frame, ok bool, err error) {
 	if err != nil {
 		return f, false, err
 	}
+
 	const header, typeAt = 14, 12
 	if l, sent := from.(*unix.SockaddrLinklayer); n < header || sent && l.Pkttype == unix.PACKET_OUTGOING ||
 		binary.BigEndian.Uint16(data[typeAt:]) != experiment {
@@ -124,6 +125,7 @@ func (p *port) receive() (f frame, ok bool, err error) {
 	}
 	text, _, _ := bytes.Cut(data[header:n], []byte{0})
 	f.text = string(text)
+
 	messages, err := unix.ParseSocketControlMessage(beside[:more])
 	if err != nil {
 		return f, false, err
@@ -196,6 +198,7 @@ func packetRules() []rule {
 		{name: "two VFs in one VLAN reach each other, and nothing crosses VLANs", on: vfs, wire: true, vfs: 4, run: func(on trial) {
 			t, b := on.t, on.bench
 			ports := vlanPorts(t, b, 100, 100, 200, 200)
+
 			got := ports[1].until("in 100", func() {
 				ports[2].send("from 200", 0)
 				ports[0].send("in 100", 0)
@@ -203,6 +206,7 @@ func packetRules() []rule {
 			if last := got[len(got)-1]; last.tagged || slices.Contains(texts(got), "from 200") {
 				t.Errorf("VLAN 100 received %v", got)
 			}
+
 			got = ports[3].until("in 200", func() {
 				ports[0].send("from 100", 0)
 				ports[2].send("in 200", 0)
@@ -210,12 +214,14 @@ func packetRules() []rule {
 			if last := got[len(got)-1]; last.tagged || slices.ContainsFunc(texts(got), func(s string) bool { return s == "from 100" || s == "in 100" }) {
 				t.Errorf("VLAN 200 received %v", got)
 			}
+
 			talk(t, ports[0], ports[1])
 		}},
 		{name: "tagged frames from the wire reach the VFs of their VLAN alone, untagged", on: vfs, wire: true, vfs: 4, run: func(on trial) {
 			t, b := on.t, on.bench
 			ports := vlanPorts(t, b, 100, 200, 0)
 			far := farPort(t, b)
+
 			for i, vlan := range []uint16{100, 200, 0} {
 				text := fmt.Sprintf("to %d", vlan)
 				got := ports[i].until(text, func() {

@@ -59,6 +59,7 @@ func (v *x520VF) LinkSetHardwareAddr(l netlink.Link, mac net.HardwareAddr) error
 
 func TestRestingVFAcceptsMACAndMTU(t *testing.T) {
 	mac := net.HardwareAddr{2, 0, 0, 0, 5, 0x20}
+
 	for name, c := range map[string]struct {
 		awake, restore bool
 		mac            net.HardwareAddr
@@ -87,6 +88,7 @@ func TestRestingVFAcceptsMACAndMTU(t *testing.T) {
 				if !errors.Is(err, c.err) || vf.resets != c.resets {
 					t.Errorf("got %v after %d resets, want %v after %d", err, vf.resets, c.err, c.resets)
 				}
+
 				l, err := h.LinkByName("vf")
 				if err != nil {
 					return err

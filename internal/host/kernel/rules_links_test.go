@@ -232,6 +232,7 @@ func restoreRules() []rule {
 			b.addAddr(t, host, l.Name, "10.9.0.1/24")
 			must(t, b.SetUp(host, l.Index, true))
 			b.addAddr(t, host, l.Name, "fd09::1/64")
+
 			want := kernel.LinkState{Name: "restored", AltNames: []string{"to-come", "to-stay"}, MAC: mac("02:12:34:56:78:9a"), MTU: 1400}
 			for _, up := range []bool{true, false} {
 				want.Up = up

@@ -106,6 +106,7 @@ func TestRules(t *testing.T) {
 	var table strings.Builder
 	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "rule\tfake\tkernel\tVFs")
+
 	for _, r := range rules() {
 		ran := map[string]string{"fake": "-", "kernel": "-", "vfs": "-"}
 		on := func(where string, open func(*testing.T, rule) bench) {
@@ -130,6 +131,7 @@ func TestRules(t *testing.T) {
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", r.name, ran["fake"], ran["kernel"], ran["vfs"])
 	}
+
 	if err := w.Flush(); err != nil {
 		t.Error(err)
 	}

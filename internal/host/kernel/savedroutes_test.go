@@ -28,6 +28,7 @@ func shown(t *testing.T, n *kernel.Netns) string {
 // routes.
 func TestRestoreDefaultRoutes(t *testing.T) {
 	const with4, with6 = "10.2.0.1", "fd02::1"
+
 	for name, before := range map[string][]string{
 		"plain": nil,
 		"with attributes": {
@@ -61,11 +62,13 @@ func TestRestoreDefaultRoutes(t *testing.T) {
 				saved[family], err = json.Marshal(routes)
 				must(t, err)
 			}
+
 			must(t, n.SetDefaultRoute("net1", netip.MustParseAddr(with4)))
 			must(t, n.SetDefaultRoute("net1", netip.MustParseAddr(with6)))
 			if got := shown(t, n); got == want {
 				t.Fatalf("route was not displaced: %s", got)
 			}
+
 			for range 2 {
 				for family, raw := range saved {
 					var routes []kernel.SavedRoute

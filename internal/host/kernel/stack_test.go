@@ -32,6 +32,7 @@ func TestStack(t *testing.T) {
 			Mode:      netlink.MACVLAN_MODE_BRIDGE,
 		})
 	}))
+
 	type place struct {
 		Master string
 		Uppers []string
@@ -42,6 +43,7 @@ func TestStack(t *testing.T) {
 	for _, l := range all {
 		got[l.Name] = place{l.Master, l.Uppers}
 	}
+
 	want := map[string]place{"lo": {}, "base": {Uppers: []string{"top"}}, "top": {}, "a": {Master: "br"}, "b": {}, "br": {}}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("links (-want +got):\n%s", diff)

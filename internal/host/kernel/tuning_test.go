@@ -146,6 +146,7 @@ func showsMacvlan(t *testing.T, veth bool) {
 	target, err := os.Open(p.Path())
 	must(t, err)
 	defer target.Close()
+
 	uppers := func() map[string][]string {
 		links, err := m.HostLinks()
 		must(t, err)
@@ -157,6 +158,7 @@ func showsMacvlan(t *testing.T, veth bool) {
 		}
 		return all
 	}
+
 	// Older kernels require the name to be free in the caller's namespace too.
 	must(t, netlink.LinkAdd(&netlink.Macvlan{LinkAttrs: netlink.LinkAttrs{Name: "upper0", ParentIndex: master.Attrs().Index, Namespace: netlink.NsFd(target.Fd())}}))
 	for range 2 { // the second call also searches the host, which then has an ID
@@ -164,6 +166,7 @@ func showsMacvlan(t *testing.T, veth bool) {
 			t.Errorf("upper links (-want +got):\n%s", diff)
 		}
 	}
+
 	must(t, p.RemoveLink("upper0"))
 	if got := uppers(); len(got) > 0 {
 		t.Errorf("got upper links %v after the macvlan was removed, want none", got)

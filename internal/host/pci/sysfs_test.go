@@ -191,6 +191,7 @@ func TestFunctions(t *testing.T) {
 			if test.want != nil {
 				want = test.want(want)
 			}
+
 			all, err := tree(t, files).Functions()
 			assert.Equal(t, want, all)
 			if test.wantErr == "" {

@@ -17,6 +17,7 @@ func TestFindMount(t *testing.T) {
 29 28 8:4 / /hidden ro - xfs /dev/sda4 ro,noquota
 short line
 `
+
 	for path, want := range map[string]Mount{
 		"/run/netns":    {Point: "/run/netns", Root: "/netns", Propagated: true},
 		"/run/netns/x":  {Point: "/run/netns", Root: "/netns", Propagated: true},
@@ -32,6 +33,7 @@ short line
 			t.Errorf("%s: got %+v, want %+v", path, got, want)
 		}
 	}
+
 	if got := findMount("", "/a"); got != (Mount{}) {
 		t.Errorf("without mounts: got %+v, want none", got)
 	}

@@ -150,6 +150,7 @@ func TestEachGetsItsTurn(t *testing.T) {
 	p := open(t, limit)
 	var running, most, urgentDone, done atomic.Int32
 	var wg sync.WaitGroup
+
 	for i := range calls {
 		urgent := i%10 == 0
 		wg.Go(func() {
@@ -179,6 +180,7 @@ func TestEachGetsItsTurn(t *testing.T) {
 		})
 	}
 	wg.Wait()
+
 	if most.Load() > limit || most.Load() < 2 {
 		t.Errorf("%d ran at once", most.Load())
 	}

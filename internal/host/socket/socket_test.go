@@ -41,10 +41,12 @@ func TestUnsafeDirectory(t *testing.T) {
 					t.Skip("changing a directory's owner needs root: ", err)
 				}
 			}
+
 			s, err := socket.Listen(socket.Config{Path: filepath.Join(dir, "a.sock"), Mode: 0o600})
 			if err == nil {
 				s.Close()
 			}
+
 			if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 				t.Errorf("the error is %v, want %q", err, c.want)
 			}

@@ -268,6 +268,7 @@ func TestOthersClaimsAreNotKept(t *testing.T) {
 		return []any{found, still, own, pods}
 	}
 	ask() // warm up the connection
+
 	for i := range others {
 		server.Apply(fmt.Sprintf(`{"kind":"ResourceClaim","metadata":{"name":"c%d"},"status":{
 			"allocation":{"nodeSelector":{"nodeSelectorTerms":[{"matchFields":[{"key":"metadata.name","operator":"In","values":["n2"]}]}]},
@@ -276,6 +277,7 @@ func TestOthersClaimsAreNotKept(t *testing.T) {
 	}
 	before := heap()
 	kept := ask()
+
 	if grown := heap() - before; grown > most {
 		t.Errorf("%d claims of another node, of %d bytes each, are %d bytes in memory afterwards", others, size, grown)
 	}

@@ -27,6 +27,7 @@ func TestBudget(t *testing.T) {
 		b.WriteString(nad(i, each))
 	}
 	s.Apply(b.String())
+
 	sum := func(c *Cluster) (whole, outlined, bytes int) {
 		for _, n := range c.NADs() {
 			switch bytes += n.size(); {
@@ -38,6 +39,7 @@ func TestBudget(t *testing.T) {
 		}
 		return whole, outlined, bytes
 	}
+
 	for name, before := range map[string]func(){"streamed": func() {}, "listed": func() {
 		s.Inject(kubetest.Fault{Verb: "watch", Status: 422, Times: 2})
 	}} {
@@ -57,7 +59,9 @@ func TestBudget(t *testing.T) {
 					return w == whole && o == outlined && bytes <= most*each+each/2
 				})
 			}
+
 			check(most, 20)
+
 			for i := range most + 20 { // smaller NADs free space
 				s.Apply(nad(i, 1))
 			}
@@ -66,6 +70,7 @@ func TestBudget(t *testing.T) {
 				s.Apply(nad(i, each))
 			}
 			check(most, 20)
+
 			s.Delete("network-attachment-definitions", "default", "n0")
 			s.Apply(nad(most+19, each-1))
 			check(most, 19)

@@ -93,6 +93,7 @@ func TestMemory(t *testing.T) {
 				s.Inject(kubetest.Fault{Verb: "watch", Status: 422, Times: 2})
 			}
 			fill(s, c.pods, c.nads)
+
 			cmd := exec.CommandContext(t.Context(), self)
 			// On a busy host, a concurrent collection ends late, and the heap grows meanwhile.
 			cmd.Env = []string{followEnv + "=" + s.Kubeconfig(nil), "GODEBUG=gcstoptheworld=2"}
@@ -108,6 +109,7 @@ func TestMemory(t *testing.T) {
 			if err := cmd.Start(); err != nil {
 				t.Fatal(err)
 			}
+
 			line, err := bufio.NewReader(out).ReadString('\n')
 			if want := fmt.Sprintln(c.pods, c.nads); line != want || err != nil {
 				t.Errorf("follows %q, want %q, %v", line, want, err)
@@ -117,6 +119,7 @@ func TestMemory(t *testing.T) {
 			if kib > c.limit<<10 {
 				t.Errorf("RssAnon is %d KiB, limit %d MiB", kib, c.limit)
 			}
+
 			in.Close()
 			if err := cmd.Wait(); err != nil {
 				t.Error(err)

@@ -150,12 +150,14 @@ func TestEvents(t *testing.T) {
 	r := start(t, s, nil).ready()
 	web := Ref{Namespace: "default", Name: "web", UID: "u-web"}
 	db := Ref{Namespace: "default", Name: "db", UID: "u-db"}
+
 	for range 20 { // the kubelet retries
 		r.Event(web, "Warning", "NoNetworkFound", "m", cause.Detail{})
 	}
 	r.Event(web, "Warning", "NoNetworkFound", "another", cause.Detail{})
 	r.Event(db, "Normal", "NoNetworkFound", "m", cause.Detail{})
 	r.Event(db, "Warning", "Long", strings.Repeat("é", 1000), cause.Detail{})
+
 	event := func(typ, reason, message, pod string) kubetest.Event {
 		return kubetest.Event{Type: typ, Reason: reason, Message: message, Pod: pod, UID: "u-" + pod, Component: "weft"}
 	}
@@ -168,6 +170,7 @@ func TestEvents(t *testing.T) {
 	if d := cmp.Diff(want, s.Events("default")); d != "" {
 		t.Error(d)
 	}
+
 	// A restarted agent does not repeat an event.
 	again := start(t, s, nil).ready()
 	again.Event(web, "Warning", "NoNetworkFound", "m", cause.Detail{})

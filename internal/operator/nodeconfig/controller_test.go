@@ -51,12 +51,14 @@ func TestStore(t *testing.T) {
 	l.nodeChanged(nil, nodeObject("n1", map[string]string{"role": "x"}))
 	l.nodeChanged(nil, nodeObject("n2", map[string]string{"role": "z"}))
 	l.clusterConfigChanged(nil, cluster("c", "x", 1))
+
 	q := workqueue.NewTypedRateLimitingQueue(workqueue.NewTypedItemExponentialFailureRateLimiter[key](time.Second, time.Second))
 	defer q.ShutDown()
 	l.begin(q)
 	if d := cmp.Diff(2, len(drain(q))); d != "" {
 		t.Errorf("to begin with, nodes (-want +got): %s", d)
 	}
+
 	relabel := func(name string, labels map[string]string) {
 		l.nodeChanged(nodeObject(name, l.labels[name]), nodeObject(name, labels))
 	}
@@ -89,6 +91,7 @@ func TestStatus(t *testing.T) {
 	}
 	c := cluster("c", "x", 7)
 	c.Status.Conditions = []metav1.Condition{{Type: "Others", Status: metav1.ConditionTrue}, {Type: v2alpha1.ConditionConflicting, Status: metav1.ConditionTrue}}
+
 	for _, tc := range []struct {
 		name  string
 		in    assign.Summary

@@ -19,6 +19,7 @@ import (
 // Addresses and MACs are replaced in any context, and other text is unchanged.
 func TestPseudonymsInText(t *testing.T) {
 	const mac, v4, v6 = "02:00:00:00:00:01", "198.18.0.1", "2001:db8::1"
+
 	for text, want := range map[string]string{
 		"mac:52:54:00:12:34:56":              "mac:" + mac,
 		"hwaddr-52:54:00:12:34:56":           "hwaddr-" + mac,
@@ -82,6 +83,7 @@ func TestPseudonymsInText(t *testing.T) {
 // Every notation of an address maps to the same pseudonym.
 func TestNoSpellingSurvives(t *testing.T) {
 	around := rapid.SampledFrom([]string{"", "-", ".", "_", "x-", "-x", "web.", " ", "-zz-", ".1z-", "/", "pod_"})
+
 	rapid.Check(t, func(t *rapid.T) {
 		octet := func(name string) byte { return byte(rapid.IntRange(0, 255).Draw(t, name)) }
 		ip := netip.AddrFrom4([4]byte{rapid.SampledFrom([]byte{10, 100, 172, 192}).Draw(t, "first"), octet("a"), octet("b"), octet("c")})
@@ -104,6 +106,7 @@ func TestNoSpellingSurvives(t *testing.T) {
 				}
 			}
 		}
+
 		out, err := Anonymize(b)
 		if err != nil {
 			t.Fatal(err)
@@ -112,6 +115,7 @@ func TestNoSpellingSurvives(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, alias := range append(spelled, ip.String()) {
 			if strings.Contains(string(text), alias) {
 				t.Errorf("%s is left in %s", alias, text)

@@ -26,6 +26,7 @@ agentConnected: true
 guestAgent: [{name: eth0, hardware-address: "02:00:00:00:00:20", ip-addresses: [{ip-address: 192.0.2.7}]}]
 `
 	)
+
 	for _, c := range []struct{ mac, network, want string }{
 		{"02:00:00:00:00:20", claim, ""},
 		{"02:00:00:00:00:21", claim, "check that the claim's parameter mac is the same"},

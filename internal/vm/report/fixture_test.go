@@ -67,6 +67,7 @@ func serveLibvirts(text string) error {
 	if err != nil {
 		return err
 	}
+
 	for i := range n {
 		name := "ns_" + vmName(i)
 		libvirt := libvirttest.New(name)
@@ -75,6 +76,7 @@ func serveLibvirts(text string) error {
 		if os.Getenv(trunkVariable) != "" {
 			libvirt.AddNIC("fe80::2")
 		}
+
 		l, err := net.Listen("unix", filepath.Join(dir, vmName(i)))
 		if err != nil {
 			return err
@@ -89,6 +91,7 @@ func serveLibvirts(text string) error {
 			}
 		}()
 	}
+
 	fmt.Println("ready")
 	_, err = io.Copy(io.Discard, os.Stdin)
 	return err
@@ -130,6 +133,7 @@ func newFixture(tb testing.TB, n int) *fixture {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(func() { os.RemoveAll(dir) })
+
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%s %d", libvirtsVariable, dir, n))
 	cmd.Stderr = os.Stderr
@@ -153,6 +157,7 @@ func newFixture(tb testing.TB, n int) *fixture {
 	if line, err := bufio.NewReader(out).ReadString('\n'); line != "ready\n" {
 		tb.Fatalf("libvirt states are %q, %v", line, err)
 	}
+
 	f := &fixture{api: kubetest.New(tb), dir: dir, n: n}
 	for i := range n {
 		f.applyVMI(i, "bridge", "")
@@ -183,6 +188,7 @@ func (f *fixture) start(tb testing.TB, mode Mode, changes ...func(*Reporter)) (r
 	if err != nil {
 		tb.Fatal(err)
 	}
+
 	r = New(Config{
 		Node:  "here",
 		API:   api,
@@ -207,6 +213,7 @@ func (f *fixture) start(tb testing.TB, mode Mode, changes ...func(*Reporter)) (r
 	for _, change := range changes {
 		change(r)
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() {

@@ -34,6 +34,7 @@ func openResources(t *testing.T) resources {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var h resources
 	links, err := filepath.Glob("/proc/self/fd/*")
 	if err != nil {
@@ -51,6 +52,7 @@ func openResources(t *testing.T) resources {
 		}
 	}
 	slices.Sort(h.files)
+
 	stacks := make([]byte, 1<<20)
 	stacks = stacks[:runtime.Stack(stacks, true)]
 	for stack := range bytes.SplitSeq(stacks, []byte("\n\n")) {
@@ -89,6 +91,7 @@ func (unclosable) Close() error { return nil }
 func TestPodResourcesAreReleased(t *testing.T) {
 	f := newFixture(t, 1)
 	var undo []func() // releases the injected leaks
+
 	for name, c := range map[string]struct {
 		dialled func(*testing.T, net.Conn) net.Conn
 		watched func(*trackedVM)
@@ -148,6 +151,7 @@ func TestPodResourcesAreReleased(t *testing.T) {
 			}()
 			eventually.True(t, "the machine is known", func() bool { return len(r.VMIs()) == 1 })
 			before := openResources(t)
+
 			f.noPods.Store(false)
 			r.PodChanged(vmName(0))
 			f.waitReadSince(t, r, time.Time{})
@@ -156,9 +160,11 @@ func TestPodResourcesAreReleased(t *testing.T) {
 			if d := cmp.Diff([]string{"descriptor", "goroutine", "memory"}, before.leaked(t, w)); d != "" {
 				t.Error("held while the pod is there (-want +got):\n", d)
 			}
+
 			f.noPods.Store(true)
 			r.PodChanged(vmName(0))
 			eventually.True(t, "the watcher to stop", func() bool { _, _, all := r.Counts(); return all == 0 })
+
 			var got []string
 			defer func() {
 				if t.Failed() {

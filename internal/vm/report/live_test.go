@@ -250,11 +250,13 @@ func BenchmarkSteady500(b *testing.B) {
 	const slow = 2 * time.Minute
 	b.Setenv(trunkVariable, "1")
 	idle := func(r *Reporter) { r.cfg.Times.Fast = slow } // the first minutes, with their faster polls, are over
+
 	f := newFixture(b, n)
 	r, stop := f.start(b, Report, idle)
 	f.waitReadSince(b, r, time.Time{})
 	f.waitSettled(b, r)
 	stop()
+
 	f.api.ResetRequests()
 	before := heap()
 	r, stop = f.start(b, Report, idle)
@@ -262,6 +264,7 @@ func BenchmarkSteady500(b *testing.B) {
 	f.waitReadSince(b, r, time.Time{})
 	f.waitSettled(b, r)
 	kept := (heap() - before) / n
+
 	used := cpu(b)
 	looks := 0
 	for b.Loop() {
@@ -271,6 +274,7 @@ func BenchmarkSteady500(b *testing.B) {
 		looks++
 	}
 	each := (cpu(b) - used) / time.Duration(looks)
+
 	if n := f.writes(); n != 0 {
 		b.Errorf("%d writes for idle VMs", n)
 	}

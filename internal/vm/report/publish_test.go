@@ -89,9 +89,11 @@ func TestPatch(t *testing.T) {
 		}
 		f.api.Apply(string(text))
 	}})
+
 	r, stop := f.start(t, Publish)
 	defer stop()
 	f.waitSettled(t, r)
+
 	var vmi v1.VirtualMachineInstance
 	text, err := json.Marshal(f.api.Object("virtualmachineinstances", "ns", vmName(0)))
 	if err != nil {
@@ -113,6 +115,7 @@ func TestPatch(t *testing.T) {
 	if d := cmp.Diff(want, vmi.Status.Interfaces); d != "" {
 		t.Error("status (-want +got):\n", d)
 	}
+
 	var olds []any
 	for _, q := range f.api.Requests() {
 		if q.Verb != "patch" || q.Subresource != "" {

@@ -89,6 +89,7 @@ func TestRecordUnreadableSources(t *testing.T) {
 	})
 	defer stop()
 	f.waitReadSince(t, r, time.Time{})
+
 	record := func() *bundle.Bundle {
 		text, err := r.Record(t.Context(), "ns", vmName(0))
 		if err != nil {
@@ -100,6 +101,7 @@ func TestRecordUnreadableSources(t *testing.T) {
 		}
 		return b
 	}
+
 	libvirt.Set(func() {
 		libvirt.State = 3
 		libvirt.Guest = func(bool) ([]byte, uint32) { return libvirttest.Failure(55, "domain is not running"), 1 }
@@ -109,6 +111,7 @@ func TestRecordUnreadableSources(t *testing.T) {
 	if all := record().Replay(false).Interfaces; len(all) != 1 || all[0].IP != "10.0.0.5" {
 		t.Errorf("paused: %+v", all)
 	}
+
 	fails.Store(true)
 	if b := record(); b.DomainXML != nil || b.VMI == nil || b.Pod == nil {
 		t.Errorf("%+v, want all but the domain", b)
@@ -143,6 +146,7 @@ status:
   - {name: red, infoSource: multus-status, podInterfaceName: podb1f51a511f1}
   - {mac: "02:42:00:00:00:01", interfaceName: br0, ipAddress: 172.17.0.1, ipAddresses: [172.17.0.1], infoSource: guest-agent}
 `)
+
 			libvirt := libvirttest.New("ns_" + vmName(0))
 			c.change(libvirt)
 			defer libvirt.Drop()
@@ -152,6 +156,7 @@ status:
 				}
 			})
 			defer stop()
+
 			eventually.True(t, "the first poll", func() bool {
 				all := r.VMIs()
 				return len(all) == 1 && all[0].Agent == "silent"

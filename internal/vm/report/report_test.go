@@ -32,6 +32,7 @@ func TestWrites(t *testing.T) {
 	}
 	now := time.Unix(1000, 0)
 	var w writeLimiter
+
 	if d := w.wait(object("1", nil), minor, now); d != 0 {
 		t.Errorf("the first write waits %s", d)
 	}
@@ -46,6 +47,7 @@ func TestWrites(t *testing.T) {
 	if d := w.wait(object("13", own), minor, now); d != 0 || w.replaced != 0 {
 		t.Errorf("a source change waits %s and counted %d overwrites", d, w.replaced)
 	}
+
 	var waits []time.Duration
 	for i := range 10 {
 		version := string(rune('a' + i))
@@ -108,6 +110,7 @@ func TestWritesArePaced(t *testing.T) {
 	if d := w.wait(vmi, minor, now.Add(30*time.Second)); d != 0 {
 		t.Errorf("half a minute later the last change waits %s more", d)
 	}
+
 	now = now.Add(time.Hour)
 	for i := range 6 {
 		if d := w.wait(vmi, minor, now); (d == 0) != (i < 5) {
@@ -115,6 +118,7 @@ func TestWritesArePaced(t *testing.T) {
 		}
 		w.attempted(minor, now)
 	}
+
 	w = newWriteLimiter()
 	var waits []time.Duration
 	for range 9 {
@@ -170,6 +174,7 @@ func TestChangeOf(t *testing.T) {
 			{InterfaceName: "br0", IP: "172.17.0.1", IPs: []string{"172.17.0.1"}},
 		}
 	}
+
 	for name, c := range map[string]struct {
 		change func(s []vmistatus.Interface) []vmistatus.Interface
 		want   change
@@ -218,6 +223,7 @@ func TestMigrating(t *testing.T) {
 	begun := func(seconds int64) *v1.VirtualMachineInstanceMigrationState {
 		return &v1.VirtualMachineInstanceMigrationState{StartTimestamp: new(metav1.Unix(seconds, 0))}
 	}
+
 	for name, c := range map[string]struct {
 		state *v1.VirtualMachineInstanceMigrationState
 		s     source.Snapshot
@@ -242,6 +248,7 @@ func TestMigrating(t *testing.T) {
 			t.Errorf("%s: kept: %t", name, got)
 		}
 	}
+
 	if failing.Domain.Agent != vmistatus.AgentDisconnected {
 		t.Error("asMigrating modified its input")
 	}
@@ -278,6 +285,7 @@ func TestFromPod(t *testing.T) {
 		net1, net2 = `{"name":"ns/shared","interface":"net1","ips":["192.0.2.1"]}`, `{"name":"ns/shared","interface":"net2","ips":["192.0.2.2"]}`
 	)
 	shared := []v1.Network{multus("red", "shared"), multus("green", "shared"), multus("blue", "ns/shared")}
+
 	for name, c := range map[string]struct {
 		networks []v1.Network
 		status   string

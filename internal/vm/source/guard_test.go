@@ -88,6 +88,7 @@ func TestGuard(t *testing.T) {
 			if asked := map[string]uint32{"truncated addresses": 353, "too many records": 353, "too many addresses": 353, "counts beyond the end": 353, "a stream": 14, "event, then the answer": 316, "unknown procedure": 999}[name]; asked != 0 {
 				g.sentCall.procedure = asked
 			}
+
 			go g.readLoop()
 			go func() {
 				_, _ = there.Write(c.sent)
@@ -95,6 +96,7 @@ func TestGuard(t *testing.T) {
 			}()
 			got, _ := io.ReadAll(session)
 			why := g.err()
+
 			if c.want != "" {
 				if len(got) > 0 || why == nil || !strings.Contains(why.Error(), c.want) {
 					t.Errorf("%d bytes delivered, the reason is %v; want %q", len(got), why, c.want)
@@ -255,6 +257,7 @@ func TestRawCommandFallback(t *testing.T) {
 		internal, noSupport, unresponsive = 1, 3, 86
 		old                               = `{"return": [{"name": "eth0", "hardware-address": "02:00:00:00:00:01", "ip-addresses": [{"ip-address": "10.0.0.6"}]}]}`
 	)
+
 	for name, c := range map[string]struct {
 		code   uint32
 		itself string
@@ -280,6 +283,7 @@ func TestRawCommandFallback(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			got := ""
 			guest, err := conn.Guest(t.Context(), d)
 			if err != nil {
@@ -297,6 +301,7 @@ func TestRawCommandFallback(t *testing.T) {
 // An oversized guest reply is an error, and the connection still delivers events and later replies.
 func TestAnswerTooLarge(t *testing.T) {
 	huge := strings.Repeat("x", maxAgent)
+
 	for name, c := range map[string]struct {
 		guest  func(bool) ([]byte, uint32)
 		itself string
@@ -317,6 +322,7 @@ func TestAnswerTooLarge(t *testing.T) {
 			defer conn.Close()
 			d, err := conn.Find(t.Context(), "ns_vm")
 			require.NoError(t, err)
+
 			s, err := conn.Read(t.Context(), d, Snapshot{}, time.Unix(1, 0))
 			want := "is larger than"
 			if c.asked > 1 {
@@ -325,6 +331,7 @@ func TestAnswerTooLarge(t *testing.T) {
 			require.NoError(t, err)
 			require.ErrorContains(t, s.Domain.GuestErr, want)
 			require.Equal(t, c.asked, f.AgentCalls())
+
 			conn.Idle()
 			f.SendEvent()
 			<-events

@@ -45,6 +45,7 @@ func startWatcher(t *testing.T, f *libvirttest.Fake) (_ *Watcher, latest func() 
 			last = s
 		},
 	})
+
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() {
@@ -72,22 +73,26 @@ func TestPolling(t *testing.T) {
 		f.Addresses("127.0.0.1", "fe80::1")
 		_, latest := startWatcher(t, f)
 		latest()
+
 		time.Sleep(time.Minute)
 		latest()
 		if f.AgentCalls() < 12 {
 			t.Errorf("a guest without address was called %d times a minute", f.AgentCalls())
 		}
+
 		f.Set(func() { f.Addresses("10.0.0.5") })
 		time.Sleep(defaultFast)
 		if s := latest(); !s.hasAddress() {
 			t.Errorf("%+v: the address is not seen", s)
 		}
+
 		before := f.AgentCalls()
 		time.Sleep(10 * defaultSlow)
 		latest()
 		if n := f.AgentCalls() - before; n < 9 || n > 11 {
 			t.Errorf("a guest with an address was called %d times in ten of the slow intervals", n)
 		}
+
 		before = f.AgentCalls()
 		for range 100 { // coalesced into one poll
 			f.SendEvent()
@@ -159,6 +164,7 @@ func TestGuestDataExpires(t *testing.T) {
 // Pausing and resuming does not restore dropped guest data. Only a new reply does.
 func TestDroppedStaysDropped(t *testing.T) {
 	fails := func(bool) ([]byte, uint32) { return libvirttest.Failure(86, "QEMU guest agent is not connected"), 1 }
+
 	for name, goes := range map[string]func(*libvirttest.Fake){
 		"its channel is closed": func(f *libvirttest.Fake) { f.XML = libvirttest.XML("ns_vm", "disconnected") },
 		"it fails":              func(f *libvirttest.Fake) { f.Guest = fails },
@@ -178,16 +184,20 @@ func TestDroppedStaysDropped(t *testing.T) {
 						t.Errorf("%s: agent %v, dropped %v", when, s.Domain.Agent, s.Dropped)
 					}
 				}
+
 				f.Set(func() { goes(f) })
 				f.SendEvent()
 				time.Sleep(2 * defaultGrace)
 				gone("gone for long")
+
 				f.Set(func() { f.State = 3 })
 				gone("paused")
 				time.Sleep(time.Hour)
 				gone("paused for long")
+
 				f.Set(func() { f.State = 1 })
 				gone("it runs again")
+
 				f.Set(func() { f.Guest, f.XML = good, xml })
 				f.SendEvent()
 				time.Sleep(2 * defaultSlow)
@@ -217,6 +227,7 @@ func TestHungAgent(t *testing.T) {
 				s := latest()
 				require.NotNil(t, s.Domain)
 				require.Len(t, s.Domain.Interfaces, 1)
+
 				f.Set(func() { f.Mute = true })
 				linkDown(f)
 				time.Sleep(defaultAgent + 2*debounce)
@@ -227,6 +238,7 @@ func TestHungAgent(t *testing.T) {
 				assert.Equal(t, vmistatus.AgentSilent, s.Domain.Agent)
 				assert.Equal(t, first, len(s.Domain.Guest) == 0)
 				assert.Equal(t, "down", s.Domain.Interfaces[0].LinkState)
+
 				before := f.AgentCalls()
 				time.Sleep(10 * time.Minute)
 				s = latest()
@@ -235,6 +247,7 @@ func TestHungAgent(t *testing.T) {
 				assert.Equal(t, vmistatus.AgentDisconnected, s.Domain.Agent)
 				assert.False(t, s.At.Before(time.Now().Add(-defaultSlow-defaultLimit)), "the domain was last read at %v", s.At)
 				assert.LessOrEqual(t, f.AgentCalls()-before, 15, "calls of the agent in ten minutes")
+
 				f.Set(func() { f.Mute = false })
 				time.Sleep(defaultSlow + defaultAgent + lastRetry)
 				s = latest()
@@ -254,6 +267,7 @@ func TestFailingAgent(t *testing.T) {
 		_, latest := startWatcher(t, f)
 		latest()
 		time.Sleep(defaultSlow + time.Second) // the last success is older than the grace period
+
 		good := f.Guest
 		fails := func(bool) ([]byte, uint32) { return libvirttest.Failure(86, "QEMU guest agent is not connected"), 1 }
 		f.Set(func() { f.Guest = fails })
@@ -267,18 +281,21 @@ func TestFailingAgent(t *testing.T) {
 		if n := f.AgentCalls() - before; n < 10 {
 			t.Errorf("an agent that fails was called %d times within the grace", n)
 		}
+
 		f.Set(func() { f.State = 3 })
 		f.SendEvent()
 		time.Sleep(time.Hour)
 		if s := latest(); s.Domain.Agent != vmistatus.AgentSilent {
 			t.Errorf("paused: %v", s.Domain.Agent)
 		}
+
 		f.Set(func() { f.State = 1 })
 		f.SendEvent()
 		time.Sleep(defaultGrace + defaultSlow)
 		if s := latest(); s.Domain.Agent != vmistatus.AgentDisconnected || s.Domain.GuestErr == nil {
 			t.Errorf("an agent that fails for long: %+v", s.Domain)
 		}
+
 		f.Set(func() { f.Guest = good })
 		time.Sleep(defaultSlow)
 		if s := latest(); s.Domain.Agent != vmistatus.AgentConnected || s.Domain.GuestErr != nil {
@@ -387,6 +404,7 @@ func TestUnreadableAnswer(t *testing.T) {
 				require.NoError(t, s.Err)
 				require.NotNil(t, s.Domain)
 				require.ErrorContains(t, s.Domain.GuestErr, c.want)
+
 				time.Sleep(2 * defaultGrace)
 				before := f.AgentCalls()
 				connections := f.Dialed()
@@ -396,6 +414,7 @@ func TestUnreadableAnswer(t *testing.T) {
 				assert.LessOrEqual(t, n, 15, "calls of the agent in ten minutes")
 				n = f.Dialed() - connections
 				assert.Equal(t, c.stays, n == 0, "connected %d times more", n)
+
 				linkDown(f)
 				time.Sleep(2 * debounce)
 				assert.Equal(t, "down", latest().Domain.Interfaces[0].LinkState)

@@ -202,12 +202,14 @@ func killAt(t *testing.T, n int, hit map[int]bool) bool {
 	if !out.Killed {
 		return false
 	}
+
 	if len(out.Calls) != n {
 		t.Fatalf("kill at %d: %d calls were entered", n, len(out.Calls))
 	}
 	if !out.Status.Signaled() || out.Status.Signal() != syscall.SIGKILL {
 		t.Errorf("kill at %d: status %#x, want SIGKILL", n, uint32(out.Status))
 	}
+
 	made := 0
 	for _, c := range out.Calls[:n-1] {
 		if isMkdir(c) {

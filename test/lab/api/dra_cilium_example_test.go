@@ -171,12 +171,14 @@ func wantExampleTables(t *testing.T, n *draNode, claim *resourceapi.ResourceClai
 	if err := get.StateDB(t.Context(), n.debug(), &tables); err != nil {
 		t.Fatal(err)
 	}
+
 	cmd := exec.CommandContext(t.Context(), "jq", string(program))
 	cmd.Stdin = &tables
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("jq: %v\n%s", err, out)
 	}
+
 	var got struct{ Inventory, Allocations []map[string]any }
 	if err := json.Unmarshal(out, &got); err != nil {
 		t.Fatal(err)

@@ -38,6 +38,7 @@ func startProxy(t testing.TB, first func(*http.Request) bool) (address string, c
 	trusted := x509.NewCertPool()
 	trusted.AppendCertsFromPEM(cluster.CAData)
 	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: trusted, MinVersion: tls.VersionTLS12}}
+
 	conflicts = &atomic.Int32{}
 	proxy := &httputil.ReverseProxy{
 		Rewrite:       func(r *httputil.ProxyRequest) { r.SetURL(to) },
@@ -51,6 +52,7 @@ func startProxy(t testing.TB, first func(*http.Request) bool) (address string, c
 			return nil
 		},
 	}
+
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !first(r) {
 			panic(http.ErrAbortHandler)

@@ -30,6 +30,7 @@ func TestDRAAgentWritesOnlyItsOwnSlices(t *testing.T) {
 	admin := kube.ResourceV1().ResourceSlices()
 	agent := client.ResourceV1().ResourceSlices()
 	dry := []string{metav1.DryRunAll}
+
 	for i, c := range []struct{ node, driver, pool, refusal string }{
 		{"n2", draDriver, "n2/fast", "the node that its token is bound to"},
 		{"", draDriver, "n1/fast", "the node that its token is bound to"},
@@ -55,10 +56,12 @@ func TestDRAAgentWritesOnlyItsOwnSlices(t *testing.T) {
 				return nil
 			})
 		}
+
 		want("create", func() error {
 			_, err := agent.Create(t.Context(), slice, metav1.CreateOptions{DryRun: dry})
 			return err
 		})
+
 		if slice, err = admin.Create(t.Context(), slice, metav1.CreateOptions{}); err != nil {
 			t.Fatal(err)
 		}

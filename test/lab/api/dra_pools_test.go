@@ -124,6 +124,7 @@ spec: {resourceClaims: [{name: net, resourceClaimName: many-%[1]d}], containers:
 `, i, namespace, devices)
 	}
 	lab.Apply(n.t, b.String(), "--namespace="+namespace)
+
 	had := map[string]bool{}
 	for i := range pods {
 		claim, _ := bound(n.t, n.kube, namespace, fmt.Sprint("many-", i))
@@ -149,6 +150,7 @@ func TestDRASlicesAccepted(t *testing.T) {
 		}
 		return all
 	}
+
 	full := device.Attributes{}
 	for i := range resourceapi.ResourceSliceMaxAttributesAndCapacitiesPerDevice + 1 {
 		full[resourceapi.QualifiedName(fmt.Sprint("a", i))] = text("x")
@@ -169,6 +171,7 @@ func TestDRASlicesAccepted(t *testing.T) {
 	} {
 		devices = append(devices, devicetest.Device{ID: name, Kind: device.Dummy, Attrs: attributes})
 	}
+
 	for _, pool := range []string{"trial", strings.Repeat("p", 64), "Fast_Net"} {
 		made, problems := publish.Build(publish.Config{
 			Driver: draDriver,

@@ -52,6 +52,7 @@ func imitateSysfs(t *testing.T, nics []gpuNIC) *kernel.Host {
 			noError(t, os.WriteFile(name, []byte(text+"\n"), 0o644))
 		}
 	}
+
 	put("class/misc/rdma_cm/dev", "10:58")
 	for i, nic := range nics {
 		function := path.Join("devices", nic.root, string(nic.addr))
@@ -69,6 +70,7 @@ func imitateSysfs(t *testing.T, nics []gpuNIC) *kernel.Host {
 			put(function+"/"+name, text)
 		}
 	}
+
 	host, err := kernel.Open(dir)
 	noError(t, err)
 	t.Cleanup(func() { noError(t, host.Close()) })

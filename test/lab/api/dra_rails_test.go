@@ -287,16 +287,19 @@ func TestDRASharedPoolGivesDistinctDevices(t *testing.T) {
 	n := newNode(t, kube, "shared-node")
 	n.atEnd("the feature gate", func(ctx context.Context) error { return lab.Cluster(t).SetFeatureGates(ctx, "") })
 	noError(t, lab.Cluster(t).SetFeatureGates(t.Context(), "DRAConsumableCapacity=true"))
+
 	n.kernel = sysfsKernel{memory{n.host}, imitateSysfs(t, gpuNICs("InfiniBand")[2:])}
 	n.start()
 	n.configure(`{deviceManagerConfigs: {rdma: {enabled: true}}, pools: [{name: trial, shared: true, filter: {deviceManagers: [rdma]}}]}`)
 	trialClass(t, kube, ns, "[]")
+
 	request := func(name, more string) string {
 		return fmt.Sprintf("{name: %s, exactly: {deviceClassName: %s, %s}}", name, ns, more)
 	}
 	selecting := func(name string) string {
 		return request(name, `selectors: [{cel: {expression: 'device.attributes["`+draDriver+`"].kernelIfName == "`+name+`"'}}]`)
 	}
+
 	for _, c := range []struct {
 		pod, devices string
 		want         int
@@ -313,6 +316,7 @@ func TestDRASharedPoolGivesDistinctDevices(t *testing.T) {
 		for _, r := range claim.Status.Allocation.Devices.Results {
 			distinct[r.Device] = true
 		}
+
 		err := n.prepare(claim)
 		if c.pod == "counted" && len(distinct) < c.want { // depends on the scheduler's version
 			if !strings.Contains(fmt.Sprint(err), "replace count with allocationMode: All") {

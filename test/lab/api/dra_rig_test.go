@@ -209,6 +209,7 @@ func (n *draNode) start() {
 	if err := clientcmd.WriteToFile(*file, kubeconfig); err != nil {
 		n.t.Fatal(err)
 	}
+
 	cfg, err := config.Parse("agent.yaml", fmt.Appendf(nil, `
 nodeName: %[4]s
 kubeconfig: %[2]s
@@ -228,6 +229,7 @@ networkDriver: {enabled: true, kubeletDir: %[3]s, nriSocket: %[3]s/nri.sock, cdi
 		n.t.Fatal(err)
 	}
 	a.UseKernel(n.kernel)
+
 	ctx, cancel := context.WithCancel(context.Background()) // the agent must stop before its dependencies
 	ended := make(chan error, 1)
 	go func() { ended <- a.Run(ctx) }()

@@ -52,6 +52,7 @@ func newUnlikeNode(t *testing.T) *draNode {
 		n.host.ChangeFunction(addr, func(f *pci.Function) { f.RDMA = rdma })
 		n.host.ChangeLink(kernel.Namespace{}, name, func(l *kernel.Link) { l.Up = false })
 	}
+
 	n.host.AddPF("0000:04:00.0", "ens1f1", 8)
 	addNIC("0000:20:00.0", "plain0", "")
 	n.host.AddLink(kernel.Namespace{}, kernel.Link{Name: "virtio0", Kind: "device", Parent: "virtio/virtio1"})
@@ -67,6 +68,7 @@ func newUnlikeNode(t *testing.T) *draNode {
 		pci.RDMAInfo{Name: "efa_0", PCI: "0000:42:00.0", LinkLayer: "Unspecified", PortState: pci.PortActive, Verbs: "uverbs1"},
 		pci.RDMAInfo{Name: "rxe0", Software: true, LinkLayer: "Ethernet", PortState: "DOWN", Verbs: "uverbs2"},
 	)
+
 	vf := func(i int) string { return fmt.Sprintf("{pciAddrs: [%q]}", kerneltest.VFAddr("0000:03:00.0", i)) }
 	n.start()
 	n.configure(`{deviceManagerConfigs: {sriov: {enabled: true, ifaces: [{ifName: ens1f0, vfCount: 2}, {ifName: ens1f1, vfCount: 1}]},

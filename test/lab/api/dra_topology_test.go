@@ -64,11 +64,13 @@ func TestDRASchedulerAlignsAWholeNICWithAGPU(t *testing.T) {
 	n.start()
 	n.configure(`{deviceManagerConfigs: {hostNIC: {enabled: true, ifNames: [eth1, eth2, eth3]}}, pools: [{name: nics, filter: {}}]}`)
 	n.offers("nic-eth1", "nic-eth2", "nic-eth3")
+
 	ns := lab.Namespace(t)
 	lab.Apply(t, fmt.Sprintf(gpuObjects, n.name, ns), "--namespace="+ns)
 	n.atEnd("the class", func(ctx context.Context) error {
 		return kube.ResourceV1().DeviceClasses().Delete(ctx, ns, metav1.DeleteOptions{})
 	})
+
 	claim, _ := bound(t, kube, ns, "aligned")
 	var got []string
 	for _, r := range claim.Status.Allocation.Devices.Results {
@@ -77,6 +79,7 @@ func TestDRASchedulerAlignsAWholeNICWithAGPU(t *testing.T) {
 	if diff := cmp.Diff([]string{"nic-eth2", "gpu0"}, got); diff != "" {
 		t.Fatalf("allocated devices (-want +got):\n%s", diff)
 	}
+
 	if err := n.prepare(claim); err != nil {
 		t.Fatal(err)
 	}

@@ -70,6 +70,7 @@ func TestDriverConfigAccepted(t *testing.T) {
 func TestDriverConfigRefused(t *testing.T) {
 	const link = "must be interface names: neither . nor .., without slash, colon and white space"
 	resource := driverConfigs(t, nodeConfigs)
+
 	for spec, want := range map[string][]string{
 		`{driverName: Net_Driver}`:                                                   {"spec.driverName", "driverName must be a lower-case DNS subdomain"},
 		`{driverName: ` + strings.Repeat("a", 64) + `}`:                              {"spec.driverName", "63"},
@@ -153,6 +154,7 @@ deviceManagerConfigs:
   eswitchSriov: {enabled: true, bridges: [{name: br0, params: {a: b}}]}
 pools: [{name: a, filter: {deviceManagers: [macvlan]}}]
 `)
+
 	created, err := resource.Create(t.Context(), object, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -170,6 +172,7 @@ pools: [{name: a, filter: {deviceManagers: [macvlan]}}]
 	if d := cmp.Diff(want, created.Object["spec"]); d != "" {
 		t.Errorf("stored (-want +got):\n%s", d)
 	}
+
 	patch := `{"spec":{"deviceManagerConfigs":{"sriov":{"ifaces":[{"ifName":"ens1f0","vfCount":8}]}}}}`
 	changed, err := resource.Patch(t.Context(), "lab-stored", types.MergePatchType, []byte(patch), metav1.PatchOptions{})
 	if err != nil {
@@ -266,6 +269,7 @@ spec:
 		if _, err := lab.Cluster(t).Kubectl(t.Context(), "", "wait", "--for=condition=Established", "--timeout=60s", "crd/"+plural+".lab.weft"); err != nil {
 			t.Fatal(err)
 		}
+
 		client, err := dynamic.NewForConfig(lab.Cluster(t).Config())
 		if err != nil {
 			t.Fatal(err)
@@ -275,6 +279,7 @@ spec:
 		if _, err := resource.Create(t.Context(), object, metav1.CreateOptions{}); err != nil {
 			t.Fatal(err)
 		}
+
 		apply := `{"apiVersion":"lab.weft/v1","kind":"` + kind + `","metadata":{"name":"n1"},"status":{"conditions":[{"type":"Ready","status":"True"}]}}`
 		got, err := resource.Patch(t.Context(), "n1", types.ApplyPatchType, []byte(apply), metav1.PatchOptions{FieldManager: "weft-test", Force: new(true)}, "status")
 		status, ok := err.(apierrors.APIStatus)

@@ -96,6 +96,7 @@ func TestIPAMOperatorAdoptsClaimsOfLiveStatefulSets(t *testing.T) {
 	r.node("a", nil)
 	a := r.allocator("a")
 	req := r.request(`"range":"10.0.0.0/24","sticky":true`, "")
+
 	uids := map[string]types.UID{}
 	for _, name := range []string{"deleting", "live"} { // the operator visits their claims in this order
 		lab.Apply(t, fmt.Sprintf("---\n"+`{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: %s, finalizers: [example.com/keep]}, spec: {replicas: 0,
@@ -117,8 +118,10 @@ func TestIPAMOperatorAdoptsClaimsOfLiveStatefulSets(t *testing.T) {
 		r.kubectl("patch", "pod", pod.Name, "--namespace="+r.namespace, "--type=merge", fmt.Sprintf(
 			`--patch={"metadata":{"ownerReferences":[{"apiVersion":"apps/v1","kind":"StatefulSet","name":%q,"uid":%q,"controller":true}]}}`, name, set.UID))
 	}
+
 	r.kubectl("delete", "statefulset", "deleting", "--namespace="+r.namespace, "--wait=false")
 	operate(t, "--enable-ipam", "--look=200ms", "--lease=30s").ready()
+
 	owner := func(claim string) string {
 		uid, err := cp.Kubectl(t.Context(), "", "get", "ipamclaim", claim, "--namespace="+r.namespace, "--output=jsonpath={.metadata.ownerReferences[*].uid}")
 		r.must(err)

@@ -24,6 +24,7 @@ import (
 func TestIPAMStores(t *testing.T) {
 	r := newIPAMRig(t)
 	ctx := t.Context()
+
 	for _, store := range []lease.Store{r.admin, lease.NewMemory()} {
 		t.Logf("%T", store)
 		addr := netip.MustParseAddr("fd00::400")
@@ -34,6 +35,7 @@ func TestIPAMStores(t *testing.T) {
 			r.fails(err, want)
 			r.fails(store.Delete(ctx, l), want)
 		}
+
 		first, err := store.Create(ctx, object)
 		r.must(err)
 		_, err = store.Create(ctx, object)
@@ -43,6 +45,7 @@ func TestIPAMStores(t *testing.T) {
 				t.Errorf("block of %s: %v, %v; want %v", near, got, err, want)
 			}
 		}
+
 		first.Spec.Network = "changed"
 		second, err := store.Update(ctx, first)
 		r.must(err)
@@ -58,10 +61,12 @@ func TestIPAMStores(t *testing.T) {
 				t.Errorf("spaces of network %q besides %q: %q, %v; want %q", query[0], query[1], got, err, want)
 			}
 		}
+
 		refused(first, lease.ErrConflict)
 		other := second.DeepCopy()
 		other.UID = "other"
 		refused(other, lease.ErrConflict)
+
 		r.must(store.Delete(ctx, second))
 		r.fails(store.Delete(ctx, second), lease.ErrMissing)
 		if _, err = store.Update(ctx, second); err == nil {
@@ -70,6 +75,7 @@ func TestIPAMStores(t *testing.T) {
 		_, err = store.Get(ctx, object.Name)
 		r.fails(err, lease.ErrMissing)
 	}
+
 	r.kubectl("create", "--validate=strict", "--filename=../../../internal/ipam/lease/testdata/v1/lease.json")
 }
 
@@ -79,6 +85,7 @@ func TestIPAMFreedAddresses(t *testing.T) {
 	ctx := t.Context()
 	addrs := []netip.Addr{netip.MustParseAddr("10.0.3.255"), netip.MustParseAddr("10.0.4.0"), netip.MustParseAddr("10.0.4.1")}
 	full := ipam.Set{{First: addrs[0], Last: addrs[1]}} // in two blocks, and without the third address
+
 	for _, store := range []lease.Store{r.store("a"), lease.NewMemory()} {
 		leases := make([]*lease.Lease, len(addrs))
 		create := func(i int) (err error) {
@@ -96,12 +103,14 @@ func TestIPAMFreedAddresses(t *testing.T) {
 			}
 			since = version
 		}
+
 		freed("no change")
 		r.must(errors.Join(store.Delete(ctx, leases[0]), create(0), store.Delete(ctx, leases[2])))
 		freed("a replacement, and a release outside the range")
 		r.must(errors.Join(store.Delete(ctx, leases[1]), store.Delete(ctx, leases[0])))
 		freed("two releases", addrs[0], addrs[1])
 	}
+
 	if _, _, err := r.store("a").Freed(ctx, "", full, "1"); err == nil {
 		t.Error("a version that the server no longer has gave no error")
 	}

@@ -49,6 +49,7 @@ func TestTenantCannotWriteNetworkStatus(t *testing.T) {
 	r.kubectl("", "apply", policy)
 	t.Cleanup(func() { r.kubectl("", "delete", policy) })
 	r.pod("db", "db-0", "10.1.0.1", "True")
+
 	var (
 		admin      = r.kube.CoreV1().Pods(r.ns)
 		tenant     = r.podsAs("tenant", "system:aggregate-to-edit", false) // the rules of edit, which no controller aggregates here
@@ -83,6 +84,7 @@ func TestTenantCannotWriteNetworkStatus(t *testing.T) {
 		}
 		return err
 	}
+
 	owner := metav1.OwnerReference{APIVersion: "apps/v1", Kind: "ReplicaSet", Name: "db", UID: "db", Controller: new(true)}
 	const changing, creating = "needs permission to patch pods/status", "remove it from the pod's manifest"
 	for _, c := range []struct {

@@ -57,6 +57,7 @@ func (r *ipamRig) runWatches(node string, conn *rest.Config) {
 	r.must(err)
 	type config = watch.Config[watch.Object, struct{}]
 	kind := schema.FromAPIVersionAndKind
+
 	var running sync.WaitGroup
 	r.t.Cleanup(running.Wait)
 	for _, cfg := range []config{
@@ -77,6 +78,7 @@ func (r *ipamRig) runWatches(node string, conn *rest.Config) {
 		}
 		cfg.What = cfg.Resource
 		cfg.Trim = func(watch.Object) *struct{} { return nil }
+
 		cache := watch.New(api, cfg, slog.New(slog.DiscardHandler))
 		running.Go(func() { cache.Run(r.t.Context()) })
 		select {

@@ -92,6 +92,7 @@ func TestStartupTaintIsRemovedOnceReady(t *testing.T) {
 	var ready atomic.Bool
 	asked := wake.New()
 	remover := taint.NewRemover(api, "taint-own", key, func() bool { asked.Raise(); return ready.Load() }, slog.New(slog.NewTextHandler(t.Output(), nil)))
+
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)
 	wg.Go(func() {
@@ -105,13 +106,16 @@ func TestStartupTaintIsRemovedOnceReady(t *testing.T) {
 		}
 		return nil
 	}
+
 	<-asked // the watch has delivered the node
 	if err := has("taint-own", true); err != nil {
 		t.Fatal(err)
 	}
+
 	ready.Store(true)
 	remover.Wake()
 	eventually.NoError(t, "the taint to be removed", func() error { return has("taint-own", false) })
+
 	r.kubectl("taint", "node", "taint-own", key+":NoSchedule", key+"=true:NoExecute")
 	eventually.NoError(t, "both new taints to be removed", func() error { return errors.Join(has("taint-own", false), has("taint-other", true)) })
 }

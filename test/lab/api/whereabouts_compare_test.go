@@ -115,6 +115,7 @@ func weftResults(t *testing.T, k whereaboutsKeys) (all []comparedResult) {
 	if err != nil {
 		return nil
 	}
+
 	allocator := lease.New(lease.Config{
 		Store:   lease.NewMemory(),
 		Node:    "takeover",
@@ -122,6 +123,7 @@ func weftResults(t *testing.T, k whereaboutsKeys) (all []comparedResult) {
 		Journal: func() (string, error) { return "journal", nil },
 		Check:   func(lease.Holder, netip.Addr) (ipam.TokenState, error) { return ipam.TokenLive, nil },
 	})
+
 	for i := range comparedADDs {
 		request, err := config.Request(nil, nil)
 		if err != nil {

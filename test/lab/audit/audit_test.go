@@ -52,6 +52,7 @@ func healthy() audit.Snapshot {
 		Published: true,
 	}}}
 	exclude(&s, 0)
+
 	for n := 1; n <= 2; n++ {
 		name := fmt.Sprint("db-", n)
 		eth0 := audit.Link{Name: "eth0", MAC: "a", Addresses: addresses("10.244.0.%d", n)}
@@ -76,6 +77,7 @@ func healthy() audit.Snapshot {
 			ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{discoveryv1.LabelServiceName: "data"}},
 			Endpoints:  []discoveryv1.Endpoint{{Addresses: []string{net1.Addresses[0].String()}}},
 		})
+
 		var l audit.Lease
 		l.Spec.Address = net1.Addresses[0]
 		l.Spec.Holders = []audit.Holder{{Node: "n1", Interface: "net1", Pod: audit.Reference{Name: name, UID: types.UID(name)}}}

@@ -73,6 +73,7 @@ func TestOnlyAWholeRunIsPublished(t *testing.T) {
 				return err
 			}}
 		}
+
 		dir := t.TempDir()
 		o, err := parseFlags([]string{"-docs", dir, "-parts", c.parts})
 		if err != nil {
@@ -86,6 +87,7 @@ func TestOnlyAWholeRunIsPublished(t *testing.T) {
 		if !c.published {
 			continue
 		}
+
 		var svg struct {
 			Rects []struct{} `xml:"rect"`
 		}

@@ -181,6 +181,7 @@ func TestRoot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	cmd := exec.Command("/bin/sh", "-c", "hostname; cat /lab/bound /lab/copied /var/lib/fresh/written; echo; ls -A /tmp /etc/cni; cat /proc/1/comm; touch /made-by-a-test; ls /sys/class/net")
 	out := filepath.Join(t.TempDir(), "out")
 	f, err := os.Create(out)
@@ -195,6 +196,7 @@ func TestRoot(t *testing.T) {
 	if err := cmd.Wait(); err != nil {
 		t.Error(err)
 	}
+
 	got, _ := os.ReadFile(out)
 	if want := "inside\ntexttexttext\n/etc/cni:\n\n/tmp:\nexe\nlo\n"; string(got) != want {
 		t.Errorf("the box shows %q, want %q", got, want)
@@ -223,6 +225,7 @@ func TestOwnerKilled(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root")
 	}
+
 	owner := exec.Command(os.Args[0])
 	owner.Env = append(os.Environ(), ownerVariable+"="+filepath.Join(t.TempDir(), "log"))
 	owner.Stderr = os.Stderr
@@ -234,6 +237,7 @@ func TestOwnerKilled(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { owner.Process.Kill() })
+
 	line, err := bufio.NewReader(stdout).ReadString('\n')
 	if err != nil {
 		t.Fatal(err)
@@ -246,6 +250,7 @@ func TestOwnerKilled(t *testing.T) {
 	if len(child) != 1 {
 		t.Fatalf("children of init = %q, want one", child)
 	}
+
 	if err := owner.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}

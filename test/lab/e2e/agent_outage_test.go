@@ -110,6 +110,7 @@ func TestAgentReplaced(t *testing.T) {
 	r := newRig(t)
 	r.bridgeNAD("bridge", "roll0", "10.83.0.0/24")
 	ready := r.staysReady()
+
 	rollouts := 0
 	old := r.agentPID()
 	c := &churn{
@@ -137,10 +138,12 @@ func TestAgentReplaced(t *testing.T) {
 		}
 		return created < settled+10
 	}
+
 	r.step("rollout 0")
 	r.rollout()
 	c.run()
 	r.step("%d pods started and deleted, with %d failed sandbox attempts", c.created, r.failedSandboxes())
+
 	ready()
 	if n := r.shell("ls /etc/cni/net.d"); !strings.HasPrefix(n, "00-weft.conflist\n") {
 		t.Errorf("the runtime's first conf is not Weft's: %q", n)

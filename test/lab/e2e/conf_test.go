@@ -101,6 +101,7 @@ func TestConflistRestored(t *testing.T) {
 	before := r.metrics()[counter]
 	renamed := publishedConf + ".cilium_bak"
 	t.Cleanup(func() { r.node.Exec(r.ctx(), "rm", "-f", renamed) })
+
 	for n, c := range []struct{ name, script string }{
 		{"renamed", fmt.Sprintf("mv %s %s", publishedConf, renamed)},
 		{"removed", "rm " + publishedConf},
@@ -124,6 +125,7 @@ func TestConflistRestored(t *testing.T) {
 			}
 			return nil
 		})
+
 		// The runtime reloads the directory on every change.
 		r.nodeReady(true)
 		name := "after-" + c.name
@@ -131,6 +133,7 @@ func TestConflistRestored(t *testing.T) {
 		r.hasNetworks(r.running(name), 1)
 		r.remove(name)
 	}
+
 	if got := strings.Fields(r.shell("ls -A " + confDir)); len(got) != 4 {
 		t.Errorf("%s contains %q, want the primary config, the conflist, its alias and its renamed copy", confDir, got)
 	}

@@ -189,6 +189,7 @@ func TestWrongConfigMap(t *testing.T) {
 		}
 	}
 	t.Cleanup(restore)
+
 	r.deleteAgent()
 	r.wait("the init container to fail", func() error {
 		pod, err := r.agentPod()
@@ -209,12 +210,15 @@ func TestWrongConfigMap(t *testing.T) {
 	if now := r.file("/etc/cni/net.d/00-weft.conflist"); now != published {
 		t.Errorf("the conflist changed to %s", now)
 	}
+
 	r.create("plain", "")
 	r.running("plain")
 	r.step("a plain pod runs without an agent")
+
 	r.nad("bridge", bridgeConfig)
 	r.create("waits", "bridge")
 	r.kubeletEvent("waits", "this pod requires weft-agent")
+
 	restore()
 	r.running("waits")
 	r.remove("plain", "waits")
@@ -254,6 +258,7 @@ func (r *rig) initLog() (log string) {
 		}
 		return fmt.Errorf("got %q", log)
 	})
+
 	return log
 }
 

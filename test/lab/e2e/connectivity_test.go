@@ -71,6 +71,7 @@ func (r *rig) sendTCP(from, to *corev1.Pod, address string, tries int) error {
 	word := rand.Text()
 	ctx, cancel := context.WithTimeout(r.t.Context(), 20*time.Second)
 	defer cancel()
+
 	var received strings.Builder
 	listener := r.inPod(ctx, to, "nc", "-l", "-p", port)
 	listener.Stdout = &received
@@ -84,6 +85,7 @@ func (r *rig) sendTCP(from, to *corev1.Pod, address string, tries int) error {
 	if err := listener.Start(); err != nil {
 		r.t.Fatal(err)
 	}
+
 	for range tries {
 		sender := r.inPod(ctx, from, "sh", "-c", "echo $0 | nc -w 2 $1 $2", word, address, port)
 		var out []byte
@@ -97,6 +99,7 @@ func (r *rig) sendTCP(from, to *corev1.Pod, address string, tries int) error {
 		listener.Wait() // it was killed
 		return err
 	}
+
 	if err := listener.Wait(); err != nil {
 		return fmt.Errorf("receive: %w", err)
 	}

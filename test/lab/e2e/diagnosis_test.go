@@ -153,6 +153,7 @@ func (r *diagnosisRig) injectAndFix(stuck, running []injection) {
 			r.t.Errorf("%s: %q succeeds before the remedy, want a broken pod", c.name, cmp.Or(c.works, pingsPeer))
 		}
 	}
+
 	for _, c := range all {
 		r.run("explain "+c.name, func(r *diagnosisRig) {
 			parts := strings.Split(c.expand(strings.Join(c.says, "\n")), "\n")
@@ -170,6 +171,7 @@ func (r *diagnosisRig) injectAndFix(stuck, running []injection) {
 		r.says("", 1, "explain pod "+r.ns+"/taken", "Lease: 10.70.", "in use by pod "+r.ns+"/taken-twin")
 		r.step("%s", r.says("", 1, "doctor --cluster", "has no carrier", "has no uplink on", `fix: give each pod its own "mac"`, "[primary-subnet-overlap]"))
 	})
+
 	recreated := []string{"delete", "pods"}
 	for _, c := range all {
 		if c.edit != nil {
@@ -188,6 +190,7 @@ func (r *diagnosisRig) injectAndFix(stuck, running []injection) {
 			r.healthy(c.name)
 		})
 	}
+
 	r.step("%s", r.says("tenant", 0, "explain pod "+r.ns+"/elsewhere", "Not checked: the pod's plan"))
 	r.kubectl("delete", "pods", "--all")
 }

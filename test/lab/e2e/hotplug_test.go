@@ -64,11 +64,13 @@ func TestHotPlug(t *testing.T) {
 	r.agentReady()
 	r.nad("bridge", bridgeConfig)
 	r.nad("data", dataConfig)
+
 	r.create("plug", "bridge")
 	r.create(launcherName, r.launcherNetworks("bridge"), func(p *corev1.Pod) { p.Labels = map[string]string{"kubevirt.io": "virt-launcher"} })
 	r.running("plug", launcherName)
 	r.hasLinks("plug", "net1")
 	kept := r.address(r.get("plug"), "net1", "10.55.0.")
+
 	r.setNetworks("plug", "bridge, data@extra0")
 	r.hasLinks("plug", "extra0", "net1")
 	r.setNetworks(launcherName, r.launcherNetworks("bridge", "data"))
@@ -76,14 +78,17 @@ func TestHotPlug(t *testing.T) {
 	r.setNetworks(launcherName, r.launcherNetworks("data"))
 	r.hasLinks(launcherName, "poddata")
 	r.step("hot-plug works for both pods")
+
 	r.create("other", "data")
 	r.running("other")
 	if err := r.sendTCP(r.get("other"), r.get("plug"), r.address(r.get("plug"), "extra0", "10.56.0."), 10); err != nil {
 		t.Error(err)
 	}
+
 	r.setNetworks("plug", "bridge, nowhere")
 	r.event("plug", "nowhere")
 	r.hasLinks("plug", "extra0", "net1")
+
 	r.setNetworks("plug", "bridge")
 	r.hasLinks("plug", "net1")
 	if now := r.address(r.get("plug"), "net1", "10.55.0."); now != kept {

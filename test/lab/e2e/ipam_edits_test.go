@@ -85,6 +85,7 @@ func (r *editRig) editDuringRollout(n int, ipam string) {
 	}
 	r.running(bystanders...)
 	before := r.users()
+
 	r.kubectl("rollout", "restart", "deployment/web")
 	r.wait("the rollout to start a pod", func() error {
 		for _, u := range r.users() {
@@ -94,6 +95,7 @@ func (r *editRig) editDuringRollout(n int, ipam string) {
 		}
 		return errors.New("no new pod has an address")
 	})
+
 	r.network(ipam)
 	r.step("edited the NAD: %s", ipam)
 	// With order lowest, these would get the addresses of the oldest pods.
@@ -109,6 +111,7 @@ func (r *editRig) editDuringRollout(n int, ipam string) {
 		return nil
 	})
 	r.running(late...)
+
 	users := r.checkDuplicates()
 	if want := 4*(n+1) + 2; len(users) < want {
 		r.t.Fatalf("read the addresses of %d pods, want at least %d", len(users), want)
@@ -194,6 +197,7 @@ func (r *editRig) orphanedStatefulSet() {
 	const sticky = `{"cniVersion":"1.0.0","type":"macvlan","master":"data","ipam":{"type":"weft-ipam","sticky":true,"range":"192.168.%d.0/24"}}`
 	r.nad("data", fmt.Sprintf(sticky, 81))
 	r.nad("backup", fmt.Sprintf(sticky, 82))
+
 	apply := func(networks string) {
 		lab.Apply(r.t, fmt.Sprintf(`apiVersion: apps/v1
 kind: StatefulSet
@@ -210,12 +214,15 @@ spec:
 `, networks, image.BusyboxName), "--namespace="+r.ns)
 		r.command("kubectl rollout status statefulset/db")
 	}
+
 	apply("data")
 	want := r.links(r.get("db-0"))["net1"].global()
+
 	apply("backup,data")
 	if got := r.links(r.get("db-0"))["net2"].global(); !slices.Equal(got, want) {
 		r.t.Errorf("after a network was added, the pod has %s on data; want %s", got, want)
 	}
+
 	r.kubectl("delete", "statefulset/db", "--cascade=orphan")
 	apply("backup,data")
 	set := r.kubectl("get", "statefulset/db", "--output=jsonpath={.metadata.uid}")

@@ -96,6 +96,7 @@ func (r *ipamRig) connectTCP(from, to *corev1.Pod, address string) (send func(li
 	if err := errors.Join(errIdle, errOut, errIn, server.Start()); err != nil {
 		r.t.Fatal(err)
 	}
+
 	r.wait("the listener", func() error {
 		if sockets := r.inNetwork(to, "ss", "-ltn"); !strings.Contains(sockets, ":7778") {
 			return fmt.Errorf("sockets: %s", sockets)
@@ -106,6 +107,7 @@ func (r *ipamRig) connectTCP(from, to *corev1.Pod, address string) (send func(li
 		r.t.Fatal(err)
 	}
 	lines := bufio.NewReader(received)
+
 	send = func(line string) {
 		r.t.Helper()
 		defer time.AfterFunc(20*time.Second, cancel).Stop()

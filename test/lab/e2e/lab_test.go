@@ -129,6 +129,7 @@ func TestOwnerKilled(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { owner.Process.Kill() })
+
 	line, err := bufio.NewReader(stdout).ReadString('\n')
 	if err != nil {
 		t.Fatal("the lab did not start: ", err)
@@ -138,6 +139,7 @@ func TestOwnerKilled(t *testing.T) {
 	if _, err := fmt.Sscan(line, &dir, &pid); err != nil {
 		t.Fatal(err)
 	}
+
 	network, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/net", pid))
 	if err != nil {
 		t.Fatal(err)
@@ -150,6 +152,7 @@ func TestOwnerKilled(t *testing.T) {
 	if found, _ := filepath.Glob(cgroups); len(found) == 0 {
 		t.Errorf("no cgroup matches %s while the lab is running", cgroups)
 	}
+
 	if err := owner.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
@@ -158,6 +161,7 @@ func TestOwnerKilled(t *testing.T) {
 	if after := mounts(t); after != before {
 		t.Errorf("mounts before: %s\nafter: %s", before, after)
 	}
+
 	if err := lab.Reap(); err != nil {
 		t.Fatal(err)
 	}

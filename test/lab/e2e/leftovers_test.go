@@ -16,6 +16,7 @@ func TestLeakCheck(t *testing.T) {
 	if err := r.leftovers(); err != nil {
 		t.Fatal("the node is not clean to begin with: ", err)
 	}
+
 	for kind, commands := range map[string][2]string{
 		"record":  {"mkdir -p -m 700 /var/lib/weft/attachments; echo '{}' > /var/lib/weft/attachments/left-eth0.jsonl", "rm /var/lib/weft/attachments/left-eth0.jsonl"},
 		"lease":   {"mkdir -p /var/lib/cni/networks/left; touch /var/lib/cni/networks/left/10.9.9.9", "rm -r /var/lib/cni/networks/left"},

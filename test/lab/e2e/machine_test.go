@@ -309,10 +309,12 @@ func (r *machineRig) walkThrough(pod string) {
 	lab.Apply(r.t, pod, "--namespace="+r.ns)
 	r.running("dpdk-app")
 	r.step("the pod runs")
+
 	has(r.t, r.exec("dpdk-app", "cat", "/proc/self/attr/current"), defaultProfile)
 	if out := r.exec("dpdk-app", "ip", "link", "show", "dev", "sriov0"); !strings.Contains(out, "UP") {
 		r.t.Errorf("in the pod: %s", out)
 	}
+
 	t, err := r.tables()
 	if err != nil {
 		r.t.Fatal(err)
@@ -333,6 +335,7 @@ func (r *machineRig) walkThrough(pod string) {
 	if d := cmp.Diff(want, t.Allocations[0]); d != "" {
 		r.t.Errorf("allocation (-want +got):\n%s", d)
 	}
+
 	vfs, _ := r.vfs()
 	id := slices.Index([]string{"0000-00-14-0", "0000-00-14-2", "0000-00-14-4", "0000-00-14-6"}, device)
 	if id < 0 || len(vfs) != 4 || !strings.Contains(vfs[id], "vlan 1001") {
@@ -341,6 +344,7 @@ func (r *machineRig) walkThrough(pod string) {
 	if len(claim.Status.Devices) != 1 || claim.Status.Devices[0].NetworkData == nil || claim.Status.Devices[0].NetworkData.InterfaceName != "sriov0" {
 		r.t.Errorf("claim status = %+v", claim.Status.Devices)
 	}
+
 	for _, look := range []struct {
 		args string
 		want string
@@ -357,6 +361,7 @@ func (r *machineRig) walkThrough(pod string) {
 			r.t.Errorf("kubectl %s lacks %q:\n%s", look.args, look.want, out)
 		}
 	}
+
 	r.kubectl("delete", "pod", "dpdk-app", "--now")
 	r.gone("dpdk-app")
 	r.step("the pod is gone")
@@ -389,6 +394,7 @@ func (r *machineRig) fourthWaits() {
 	for i := range 4 {
 		r.create(fmt.Sprint("d", i), "", claiming("fast"))
 	}
+
 	waiting := ""
 	r.wait("three pods to run", func() error {
 		var run []string
@@ -407,6 +413,7 @@ func (r *machineRig) fourthWaits() {
 		return nil
 	})
 	r.eventOf("default-scheduler", waiting, "cannot allocate all claims")
+
 	first := "d0"
 	if waiting == first {
 		first = "d1"

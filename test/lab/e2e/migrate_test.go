@@ -302,12 +302,14 @@ func (m *migration) gc() {
 	if slices.Contains(valid, "") {
 		m.t.Fatalf("the runtime has attached %v, want %q among them", ids, names)
 	}
+
 	if _, err := m.runtime(runtimeCall{Verb: "GC", Valid: valid}); err != nil {
 		m.t.Error("GC: ", err)
 	}
 	if d := cmp.Diff(leases, m.leases(), cmpopts.SortSlices(strings.Compare)); d != "" {
 		m.t.Errorf("leases after GC (-before +after):\n%s", d)
 	}
+
 	var reported struct {
 		Valid []struct{ ContainerID, IfName string } `json:"cni.dev/valid-attachments"`
 	}

@@ -30,6 +30,7 @@ func TestNewNode(t *testing.T) {
 	r.withStartupTaint()
 	r.nad("bridge", bridgeConfig)
 	r.nad("data", dataConfig)
+
 	avoid := corev1.NodeSelectorRequirement{Key: corev1.LabelHostname, Operator: corev1.NodeSelectorOpNotIn}
 	for _, n := range r.cp.Nodes() {
 		avoid.Values = append(avoid.Values, n.Name)
@@ -47,6 +48,7 @@ func TestNewNode(t *testing.T) {
 	for _, name := range names {
 		r.anyEvent(func(e corev1.Event) bool { return e.Reason == "FailedScheduling" }, name, nil)
 	}
+
 	node, err := r.cp.StartNode(t.Context(), corev1.Taint{Key: startupTaint, Effect: corev1.TaintEffectNoSchedule})
 	if err != nil {
 		t.Fatal(err)
@@ -58,6 +60,7 @@ func TestNewNode(t *testing.T) {
 	})
 	r.step("node %s joined", node.Name)
 	r.running(names...)
+
 	for i, name := range names {
 		pod, peer := r.get(name), r.get(names[(i+1)%len(names)])
 		r.hasNetworks(pod, 2)

@@ -55,6 +55,7 @@ func TestPolicy(t *testing.T) {
 	if err = errors.Join(err, json.Unmarshal(out, &sample)); err != nil || len(sample.Cases) == 0 {
 		t.Fatal("get the sample: ", err)
 	}
+
 	r.withoutManifests()
 	t.Cleanup(func() {
 		if _, err := r.cp.Helm(r.ctx(), "uninstall", "weft", "--namespace="+agentNamespace, "--wait"); err != nil {
@@ -64,6 +65,7 @@ func TestPolicy(t *testing.T) {
 	})
 	r.helm("install", withPolicies, "--set=operator.enabled=false")
 	paths := r.startSamplePods(&sample)
+
 	for _, c := range sample.Cases {
 		policies, _ := json.Marshal(map[string]any{"apiVersion": "v1", "kind": "List", "items": c.Policies})
 		lab.Apply(t, string(policies))
@@ -92,6 +94,7 @@ func TestPolicy(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	r.checkPolicyExample()
 }
 
@@ -144,6 +147,7 @@ func (r *rig) checkPolicyExample() {
 	example := strings.Split(r.kubectl("create", "--dry-run=client", "--output=yaml", "--filename=../../../examples/policy/pods.yaml"), "\n---\n")
 	lab.Apply(r.t, example[0], "--namespace="+r.ns)
 	r.nad("backend", `{"cniVersion":"1.0.0","type":"macvlan","master":"data","capabilities":{"ips":true},"ipam":{"type":"static"}}`)
+
 	start := func(name string, node, host int, change func(*corev1.PodSpec)) *corev1.Pod {
 		r.at(r.cp.Nodes()[node]).create(name, fmt.Sprintf(`[{"name":"backend","ips":["10.13.0.%d/24"]}]`, host), func(p *corev1.Pod) {
 			p.Labels = map[string]string{"app": name}
@@ -157,6 +161,7 @@ func (r *rig) checkPolicyExample() {
 			s.RestartPolicy = corev1.RestartPolicyNever
 		}
 	}
+
 	r.serve(start("other", 1, 4, func(*corev1.PodSpec) {}), 5432)
 	r.serve(start("db", 0, 3, func(s *corev1.PodSpec) {
 		s.Containers[0].Ports = []corev1.ContainerPort{{Name: "sql", ContainerPort: 5432}}
@@ -164,6 +169,7 @@ func (r *rig) checkPolicyExample() {
 	}), 5432)
 	start("web", 1, 2, tries("nc -w 5 10.13.0.4 5432 && nc -w 5 10.13.0.3 5432"))
 	start("guest", 1, 5, tries("! nc -w 1 10.13.0.3 5432"))
+
 	sh := lab.NewShell(r.t, r.ns)
 	for from, want := range map[string]string{"web": "allowed by " + r.ns + "/db ingress[0]", "guest": "the peer matches nothing"} {
 		if out, _ := sh.Run(r.t.Context(), "weft explain traffic "+from+" db --port 5432/tcp || true"); !strings.Contains(out, want) {

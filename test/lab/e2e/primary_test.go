@@ -20,6 +20,7 @@ func TestPrimaryNetwork(t *testing.T) {
 	r.with("upkeep")
 	r.agentReady()
 	r.withServices()
+
 	const macvlan = `{"cniVersion":"1.0.0","type":"macvlan","master":%q,"ipam":{"type":"host-local",%s}}`
 	family := lab.Families[0]
 	ipam := map[lab.Family]struct{ gateway, uplink, wide, nodes string }{
@@ -37,11 +38,13 @@ func TestPrimaryNetwork(t *testing.T) {
 	r.nad("uplink", fmt.Sprintf(macvlan, "data", ipam.uplink))
 	r.nad("wide", fmt.Sprintf(macvlan, "data", ipam.wide))
 	r.nad("nodes", fmt.Sprintf(macvlan, "mgmt", ipam.nodes))
+
 	r.create("web", "", serving)
 	r.create("plugged", "", serving)
 	r.expose("web")
 	r.running("web", "plugged")
 	r.probeFromNodeAddress()
+
 	for name, networks := range map[string]string{
 		"default-route": `[{"name":"uplink","default-route":["` + ipam.gateway + `"]}]`, "wide-route": "wide", "node-subnet": "nodes",
 	} {
@@ -60,6 +63,7 @@ func TestPrimaryNetwork(t *testing.T) {
 				t.Errorf("%s: the node cannot reach pod %s: %v", name, pod, err)
 			}
 		}
+
 		r.setNetworks("plugged", "")
 		r.hasLinks("plugged")
 		r.fetches("plugged", "web", "web")

@@ -117,12 +117,14 @@ func TestRuntimeRestarted(t *testing.T) {
 			uid := string(r.get("stays").UID)
 			before := processes(uid)
 			r.create("made-before", "bridge") // its ADD may be in progress
+
 			r.step("stop %s with %v", c.process, c.signal)
 			if err := r.node.End(t.Context(), c.process, c.signal); err != nil {
 				t.Fatal(err)
 			}
 			r.create("made-while", "bridge")
 			r.delete("deleted-while")
+
 			if err := r.node.Start(c.process); err != nil {
 				t.Fatal(err)
 			}
@@ -130,6 +132,7 @@ func TestRuntimeRestarted(t *testing.T) {
 				t.Fatal(err)
 			}
 			r.step("%s is back", c.process)
+
 			r.remove("deleted-after")
 			r.gone("deleted-while")
 			r.running("made-before", "made-while")

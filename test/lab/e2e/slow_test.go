@@ -137,6 +137,7 @@ func (r *rig) loadWhereabouts() (leaked int) {
 	failures := func(reason string) int {
 		return len(strings.Fields(r.kubectl("get", "events", "--field-selector=reason="+reason, "--output=name")))
 	}
+
 	start := time.Now()
 	for i := range 30 {
 		pods = append(pods, r.create(fmt.Sprint("pod", i), strings.Join(networks, ","), deletedAfterDEL).Name)
@@ -146,6 +147,7 @@ func (r *rig) loadWhereabouts() (leaked int) {
 	if got, want := held(), len(pods)*len(networks); got < want {
 		r.t.Errorf("whereabouts holds %d addresses, want %d", got, want)
 	}
+
 	start = time.Now()
 	r.remove(pods...)
 	r.wait("the last DEL", func() error {
@@ -154,6 +156,7 @@ func (r *rig) loadWhereabouts() (leaked int) {
 		}
 		return nil
 	})
+
 	took := time.Since(start)
 	leaked = held()
 	reservations := strings.Fields(r.kubectl("get", "overlappingrangeipreservations", "--output=name"))

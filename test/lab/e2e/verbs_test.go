@@ -46,6 +46,7 @@ func callRuntime(call string) error {
 	if err := json.Unmarshal([]byte(call), &c); err != nil {
 		return err
 	}
+
 	files, err := libcni.ConfFiles(confDir, []string{".conflist"})
 	if err != nil {
 		return err
@@ -62,6 +63,7 @@ func callRuntime(call string) error {
 			return err
 		}
 	}
+
 	ctx := context.Background()
 	cni := libcni.NewCNIConfig([]string{"/opt/cni/bin"}, nil)
 	switch c.Verb {

@@ -168,16 +168,19 @@ func (r *rig) launcherWith(annotations map[string]string, nics ...guest.NIC) *co
 	if err := os.WriteFile(filepath.Join(r.cp.Dir, "images/guest/boot/domain.xml"), []byte(domain), 0o644); err != nil {
 		r.t.Fatal(err)
 	}
+
 	return r.create("virt-launcher-"+vmName, "red", func(p *corev1.Pod) {
 		p.Labels = map[string]string{"kubevirt.io": "virt-launcher"}
 		p.Annotations["kubevirt.io/domain"] = vmName
 		maps.Copy(p.Annotations, annotations)
 		p.Spec.TerminationGracePeriodSeconds = new(int64(grace / time.Second))
+
 		c := &p.Spec.Containers[0]
 		c.Name = "compute"
 		c.SecurityContext = &corev1.SecurityContext{Privileged: new(true)}
 		c.Command = []string{"/bin/sh", "-c", monitor}
 		c.Env = []corev1.EnvVar{{Name: "PATH", Value: "/usr/sbin:/usr/bin:/bin"}} // where libvirt looks for QEMU
+
 		mount := func(name, at string, from corev1.VolumeSource) {
 			p.Spec.Volumes = append(p.Spec.Volumes, corev1.Volume{Name: name, VolumeSource: from})
 			c.VolumeMounts = append(c.VolumeMounts, corev1.VolumeMount{Name: name, MountPath: at, ReadOnly: from.HostPath != nil})

@@ -31,6 +31,7 @@ func TestPodWithNetworks(t *testing.T) {
 	cp := lab.Cluster(t)
 	namespace := lab.Namespace(t)
 	lab.Apply(t, networks, "--namespace="+namespace)
+
 	annotations := map[string]string{"k8s.v1.cni.cncf.io/networks": "bridge, data"}
 	for _, name := range []string{"one", "two"} {
 		lab.Apply(t, lab.PodManifest(namespace, name, annotations, "nodeName: "+cp.Nodes()[0].Name))
@@ -38,6 +39,7 @@ func TestPodWithNetworks(t *testing.T) {
 	for _, name := range []string{"one", "two"} {
 		lab.WaitRunning(t, namespace, name)
 	}
+
 	status, err := cp.Kubectl(t.Context(), "", "get", "pod", "--namespace="+namespace, "one",
 		`--output=jsonpath={.metadata.annotations.k8s\.v1\.cni\.cncf\.io/network-status}`)
 	if err != nil {

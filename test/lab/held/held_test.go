@@ -25,6 +25,7 @@ func unshareThread(t *testing.T, flags int, do func() error) (leave func()) {
 	ready := make(chan error)
 	end := make(chan struct{})
 	done := make(chan struct{})
+
 	var enter func()
 	enter = func() {
 		runtime.LockOSThread()
@@ -42,6 +43,7 @@ func unshareThread(t *testing.T, flags int, do func() error) (leave func()) {
 		ready <- err
 		<-end // the locked thread exits with the goroutine
 	}
+
 	go enter()
 	if err := <-ready; err != nil {
 		t.Skipf("cannot create namespaces: %v", err)
@@ -79,6 +81,7 @@ func TestForeign(t *testing.T) {
 				}
 				return err
 			})
+
 			leave()
 			return func() { file.Close() }
 		}},
@@ -118,6 +121,7 @@ func TestMounts(t *testing.T) {
 	if err := held.Mounts(uid); err != nil {
 		t.Fatalf("before anything is mounted: %v", err)
 	}
+
 	cmd := exec.Command("unshare", "--mount", "sh", "-c", `mount -t tmpfs none "$1" && echo mounted && cat`, "sh", dir)
 	in, err := cmd.StdinPipe()
 	if err != nil {
@@ -134,9 +138,11 @@ func TestMounts(t *testing.T) {
 		in.Close()
 		t.Skipf("cannot mount: %q, %v: %v", line, err, cmd.Wait())
 	}
+
 	if err := held.Mounts(uid); err == nil {
 		t.Error("a mount in another process is not found")
 	}
+
 	in.Close()
 	if err := cmd.Wait(); err != nil {
 		t.Error(err)

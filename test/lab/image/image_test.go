@@ -48,6 +48,7 @@ func TestWrite(t *testing.T) {
 	two := one
 	two.Name = "localhost/two:1"
 	path := filepath.Join(dir, "images.tar")
+
 	if err := Write(path, one, two); err != nil {
 		t.Fatal(err)
 	}
@@ -56,6 +57,7 @@ func TestWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	files := read(t, first)
+
 	var manifests []struct {
 		Config           string
 		RepoTags, Layers []string
@@ -87,6 +89,7 @@ func TestWrite(t *testing.T) {
 			t.Errorf("%v: layer (-want +got):\n%s", m.RepoTags, diff)
 		}
 	}
+
 	if err := Write(path, one, two); err != nil {
 		t.Fatal(err)
 	}

@@ -46,6 +46,7 @@ func (n *node) routesOf(w workload) ([]route, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var chosen dualStack
 	outside := []string{cluster, wire}
 	if w.tunnelEnd && n.exists(w.inner()) {
@@ -53,6 +54,7 @@ func (n *node) routesOf(w workload) ([]route, error) {
 	}
 	toService := routes("to a Service", pod, chosen, service(), cluster)
 	toService[0].served = remotePod()[0]
+
 	all := slices.Concat(
 		routes("from the node", nodeItself, chosen, own, pod),
 		routes("from a local pod", neighbour, neighbours, own, pod),
@@ -127,6 +129,7 @@ func (n *node) connections(w workload) ([]string, error) {
 		return nil, err
 	}
 	defer sent.close()
+
 	var attempts []*attempt
 	for _, r := range all {
 		for _, protocol := range []string{"tcp", "udp"} {
@@ -140,6 +143,7 @@ func (n *node) connections(w workload) ([]string, error) {
 	}
 	finish(attempts)
 	err = sent.read()
+
 	var facts []string
 	for _, a := range attempts {
 		outcome := "fails"

@@ -30,6 +30,7 @@ func (c *comparison) detectDamage(t *testing.T) {
 		},
 		{"tracked", insert + "ct state new", "+sysctl: /proc/sys/net/netfilter/nf_conntrack_count:some"},
 	}
+
 	for _, d := range damages {
 		t.Run(d.name, func(t *testing.T) {
 			w := workload{name: d.name, networks: viaVPN, captures: true}

@@ -55,6 +55,7 @@ func (n *node) facts(ctx context.Context, w workload) ([]string, error) {
 	if err := errors.Join(errConnections, errState, errStatus, errWarnings); err != nil {
 		return nil, err
 	}
+
 	var aspect, table string
 	for line := range strings.Lines(normalize(state + status)) {
 		line = strings.Join(strings.Fields(line), " ")

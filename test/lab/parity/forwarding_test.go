@@ -25,6 +25,7 @@ func BenchmarkForwarding(b *testing.B) {
 	weftNode := startWeft(b, "weft", routed, nil)
 	createNetworks(b) // before Multus starts, which fails an ADD while its cache lags
 	nodes := []*node{startMultus(b, routed, prepareMultus(b)), weftNode}
+
 	senders := make([]net.PacketConn, len(nodes))
 	target := &net.UDPAddr{IP: net.ParseIP(internet()[0]), Port: 9}
 	for i, n := range nodes {
@@ -46,6 +47,7 @@ func BenchmarkForwarding(b *testing.B) {
 			return err
 		})
 	}
+
 	times := make([][]float64, len(nodes))
 	payload := make([]byte, 64)
 	for b.Loop() {
@@ -62,6 +64,7 @@ func BenchmarkForwarding(b *testing.B) {
 			}))
 		}
 	}
+
 	multus, weft := median(times[0]), median(times[1])
 	b.ReportMetric(multus, "multus-ns/packet")
 	b.ReportMetric(weft, "weft-ns/packet")

@@ -26,6 +26,7 @@ func networks() map[string]string {
 	}
 	chain := func(plugins ...string) string { return `"plugins":[{` + strings.Join(plugins, "},{") + "}]" }
 	const noIPAM, requested = `"ipam":{}`, `"capabilities":{"ips":true},"ipam":{"type":"static"}`
+
 	return map[string]string{
 		"lan": macvlan("lan", pool("192.0.2.0/24", `,"rangeStart":"192.0.2.100"`)),
 		"lan-dual": macvlan("lan", `"ipam":{"type":"host-local","ranges":[[{"subnet":"192.0.2.0/24","rangeStart":"192.0.2.200"}],`+

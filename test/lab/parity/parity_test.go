@@ -167,6 +167,7 @@ func (c *comparison) rowsShown(ctx context.Context, w workload, s stage) ([]row,
 	if err := both.Wait(); err != nil {
 		return nil, err
 	}
+
 	shown, err := explain(c.table, w, differences(want, got))
 	if s == attached {
 		err = errors.Join(err, lacking("Weft", got, promised(c.table, w)))
@@ -176,6 +177,7 @@ func (c *comparison) rowsShown(ctx context.Context, w workload, s stage) ([]row,
 	if err != nil || !slices.ContainsFunc(shown, row.hasSwitch) {
 		return shown, err
 	}
+
 	if got, err = c.switchedOff.facts(ctx, w); err != nil {
 		return nil, err
 	}

@@ -48,6 +48,7 @@ func (c *comparison) comparePrograms(t *testing.T) {
 		t.Run(p.name, func(t *testing.T) {
 			c.onNodes(t, []workload{p.workload}, func(n *node, w workload) error { return n.attach(t.Context(), w) })
 			c.onNodes(t, []workload{p.workload}, func(n *node, w workload) error { return n.work(t.Context(), w) })
+
 			reference := c.multus
 			if asksDefaultRoute(p.workload) { // Multus ignores the request
 				reference = c.switchedOff
@@ -56,6 +57,7 @@ func (c *comparison) comparePrograms(t *testing.T) {
 			if p.only != "" { // otherwise it uses eth0 with Multus too
 				programs["qBittorrent"] = (*node).runQBittorrent
 			}
+
 			want := map[string][]string{}
 			for name, run := range programs {
 				want[name] = run(reference, t, p)
@@ -64,6 +66,7 @@ func (c *comparison) comparePrograms(t *testing.T) {
 					t.Errorf("%s (-%s +weft):\n%s", name, reference.role, diff)
 				}
 			}
+
 			if c.weft.primary.name != "routed" || p.tunnelEnd {
 				return
 			}
@@ -135,6 +138,7 @@ func (n *node) runQBittorrent(t *testing.T, p programPod) (facts []string) {
 			magnet = append(magnet, "x.pe="+fmt.Sprintf(hosts, 20+peer, port))
 		}
 	}
+
 	sent, err := n.capture(p.workload)
 	must(t, err)
 	defer sent.close()
@@ -145,6 +149,7 @@ func (n *node) runQBittorrent(t *testing.T, p programPod) (facts []string) {
 			return slices.Contains(sent.links[port], p.only)
 		})
 	}
+
 	for what, port := range ports {
 		facts = append(facts, fmt.Sprintf("%s by %s from %s", what, sent.links[port], sent.sources[port]))
 	}
@@ -193,10 +198,12 @@ func (n *node) runStrongSwan(t *testing.T, p programPod) (facts []string) {
 			return err
 		})
 	}
+
 	for role, netns := range map[string]string{"gateway": gateway, "client": n.sandboxes[p.name].NetNS} {
 		defer n.startProgram(t, "charon-"+role, netns, fmt.Sprintf(charon, socket(role), installed(t, "charon")))()
 	}
 	load("gateway", "%any")
+
 	remotes := internet()
 	for _, remote := range remotes[:p.versions] {
 		load("client", remote)

@@ -98,6 +98,7 @@ func (r *rig) run(ctx context.Context, round round) error {
 	if err := r.watchReleases(ctx, fail); err != nil {
 		return err
 	}
+
 	var tasks sync.WaitGroup
 	stream := uint64(round.number) << 8
 	start := func(task func(*rand.Rand) error) {
@@ -109,6 +110,7 @@ func (r *rig) run(ctx context.Context, round round) error {
 			}
 		})
 	}
+
 	for i := range workers {
 		start(func(random *rand.Rand) error {
 			w := &worker{rig: r, round: round, random: random, name: fmt.Sprint("worker-", i)}

@@ -122,6 +122,7 @@ vmi: {mode: %s, podCacheDir: %[3]s/cache, pollInterval: 1s}
 	if err := os.WriteFile(filepath.Join(dir, "agent.yaml"), []byte(conf), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	log, err := os.Create(filepath.Join(dir, "log"))
 	if err != nil {
 		t.Fatal(err)

@@ -41,6 +41,7 @@ func launcher(t *testing.T, uid string) *guest.Pod {
 	if os.Geteuid() != 0 {
 		t.Fatal("a pod with libvirt needs root")
 	}
+
 	cache, err := lab.Cache()
 	if err != nil {
 		t.Fatal(err)
@@ -53,6 +54,7 @@ func launcher(t *testing.T, uid string) *guest.Pod {
 	if err := guest.Boot(t.Context(), vm.Store{Dir: filepath.Join(cache, "vm"), Progress: os.Stderr}, root, dir); err != nil {
 		t.Fatal(err)
 	}
+
 	log, err := os.Create(filepath.Join(dir, "log"))
 	if err != nil {
 		t.Fatal(err)

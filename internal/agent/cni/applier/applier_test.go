@@ -240,11 +240,13 @@ func TestPlugin(t *testing.T) {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}
+
 	fails("published configuration")
 	write(p.Conf, `{"name":"weft"}`)
 	fails("no plugins")
 	write(p.Conf, `{"name":"weft","cniVersion":"1.1.0","plugins":[{"type":"weft-cni","stateDir":"/s"}]}`)
 	fails("no such file")
+
 	write(p.Binary, "#!/bin/sh\ncat > "+dir+"/order; echo '{\"version\":1,\"outcome\":\"kept\",\"reason\":\"'$1'\"}'\n")
 	res, err := p.Do(t.Context(), host, order)
 	if diff := cmp.Diff(apply.Response{Version: 1, Outcome: apply.Kept, Reason: "apply"}, res); err != nil || diff != "" {
@@ -253,6 +255,7 @@ func TestPlugin(t *testing.T) {
 	if a, err := p.Do(t.Context(), "net:[1] mnt:[2]", order); err != nil || a.Outcome != apply.Unsure {
 		t.Errorf("elsewhere: %v, %v", a, err)
 	}
+
 	b, err := os.ReadFile(filepath.Join(dir, "order"))
 	if err != nil {
 		t.Fatal(err)
@@ -263,6 +266,7 @@ func TestPlugin(t *testing.T) {
 	if diff := cmp.Diff(order, got); err != nil || diff != "" {
 		t.Error(err, diff)
 	}
+
 	write(p.Binary, "#!/bin/sh\necho '{\"code\":11,\"msg\":\"wait\"}'; exit 1\n")
 	fails("wait (code 11)")
 	write(p.Binary, "#!/bin/sh\necho oops >&2; exit 1\n")
@@ -279,10 +283,12 @@ func TestRetries(t *testing.T) {
 			return apply.Response{}, errors.New("the plugin is not there")
 		}
 		n.begin = time.Now()
+
 		a := applier.New(applier.Options{Runner: n, Records: n, PodState: n.knows}, slog.New(slog.DiscardHandler))
 		var cleanup sync.WaitGroup
 		ctx, cancel := context.WithCancel(t.Context())
 		cleanup.Go(func() { a.RunCleanup(ctx) })
+
 		time.Sleep(5 * time.Second)
 		want := []applier.Retry{{
 			Key:    "a-eth0",
@@ -294,6 +300,7 @@ func TestRetries(t *testing.T) {
 		if diff := cmp.Diff(want, a.Retries()); diff != "" {
 			t.Error(diff)
 		}
+
 		n.mu.Lock()
 		n.answer = done
 		n.mu.Unlock()
@@ -301,6 +308,7 @@ func TestRetries(t *testing.T) {
 		if got := a.Retries(); len(got) != 0 {
 			t.Errorf("retries after a successful cleanup: %v", got)
 		}
+
 		cancel()
 		cleanup.Wait()
 	})

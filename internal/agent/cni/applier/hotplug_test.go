@@ -125,6 +125,7 @@ func (r *runner) follow(t *testing.T, d time.Duration, steps ...func(*applier.Ap
 			r.events = append(r.events, e.Reason+": "+e.Message)
 		},
 	}, slog.New(slog.DiscardHandler))
+
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -132,11 +133,13 @@ func (r *runner) follow(t *testing.T, d time.Duration, steps ...func(*applier.Ap
 			t.Error(err)
 		}
 	})
+
 	for _, step := range steps {
 		time.Sleep(d)
 		step(a)
 	}
 	time.Sleep(d)
+
 	cancel()
 	wg.Wait()
 	return a.HotPlugCounts()

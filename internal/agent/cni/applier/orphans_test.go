@@ -37,6 +37,7 @@ func TestOrphanDetector(t *testing.T) {
 	}
 	recreated := one(PodMissing)
 	recreated[0].Begun = begin.Add(time.Minute)
+
 	tests := map[string]struct {
 		passes []pass
 		want   []journal.Key
@@ -58,6 +59,7 @@ func TestOrphanDetector(t *testing.T) {
 		"the newer sandbox has only just appeared": {[]pass{{0, one(PodExists)}, {orphanGrace, two(true, false)}}, nil},
 		"pod missing only since the second pass":   {[]pass{{0, one(PodExists)}, {time.Minute, one(PodMissing)}, {orphanGrace, one(PodMissing)}}, nil},
 	}
+
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			var j orphanDetector

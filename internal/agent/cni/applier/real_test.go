@@ -173,14 +173,17 @@ func TestHangingCleanupDoesNotBlockPods(t *testing.T) {
 	for _, pod := range names {
 		n.reboot(pod)
 	}
+
 	cleanup := n.startCleanup()
 	eventually.True(t, "the first orphan's DEL", func() bool { return len(n.log()) > 0 })
+
 	for i := range 4 {
 		n.add(fmt.Sprintf("pod%d", i))
 	}
 	if got := n.log(); len(got) != 1 || !strings.HasPrefix(got[0], "begin:") {
 		t.Errorf("while the first orphan's plugin hangs: %v", got)
 	}
+
 	n.write("go", "", 0o600)
 	eventually.True(t, "the others", func() bool { return cleanup.CleanupCounts()["done"] == uint64(len(names)) })
 	var want []string

@@ -25,6 +25,7 @@ func TestPodWithoutRecord(t *testing.T) {
 	ownPrimary, static := early, early
 	ownPrimary.OwnPrimary = true
 	static.RuntimeUID = "u" // the runner has a record of UID u
+
 	for name, tt := range map[string]struct {
 		pod             applier.UnreportedPod
 		disabled, dead  bool
@@ -47,6 +48,7 @@ func TestPodWithoutRecord(t *testing.T) {
 				r := newRunner("neta")
 				r.sandbox.Dead = tt.dead
 				r.answer = func() (apply.Response, error) { return tt.answer, tt.err }
+
 				a := applier.New(applier.Options{
 					Runner:         r,
 					Records:        r,
@@ -57,6 +59,7 @@ func TestPodWithoutRecord(t *testing.T) {
 				}, slog.New(slog.DiscardHandler))
 				ctx, cancel := context.WithTimeout(t.Context(), 35*time.Second) // attempts after 10 and 20 seconds
 				defer cancel()
+
 				if err := a.RunHotPlug(ctx); err != nil {
 					t.Fatal(err)
 				}

@@ -19,6 +19,7 @@ const isolatingMultus = `{"type":"multus-shim","NamespaceIsolation":true}`
 
 func TestTakeOverFromMultus(t *testing.T) {
 	const otherFile = `{"type":"multus-shim","clusterNetwork":"/host/net.d/20-b.conf"}`
+
 	for title, c := range map[string]struct{ multus, name, primaryConf, isolation, refusal string }{
 		"the same file":      {multus: `{"type":"multus-shim","clusterNetwork":"/host/net.d/10-a.conflist"}`},
 		"the same delegate":  {multus: `{"plugins":[{"type":"multus","delegates":[` + confA + `]}]}`},
@@ -43,10 +44,12 @@ func TestTakeOverFromMultus(t *testing.T) {
 			if c.isolation != "" {
 				n.opts.Extra = map[string]json.RawMessage{"namespaceIsolation": json.RawMessage(c.isolation)}
 			}
+
 			n.start()
 			n.pub.Allow()
 			n.write("10-a.conflist", confA)
 			n.write(multus.File, c.multus)
+
 			check := func() {
 				t.Helper()
 				st := n.pass(time.Second)
@@ -56,6 +59,7 @@ func TestTakeOverFromMultus(t *testing.T) {
 				}
 			}
 			check()
+
 			n.must(os.Remove(n.at(multus.File))) // as while Multus restarts
 			check()
 		})

@@ -198,8 +198,10 @@ func TestPrimaryThatFlaps(t *testing.T) {
 	n.pub.Allow()
 	n.write("05-x.conflist", confA)
 	n.pass(0)
+
 	n.must(os.Remove(n.at("05-x.conflist")))
 	n.write("20-b.conflist", confB)
+
 	const confC = `{"cniVersion":"0.4.0","name":"c","type":"pc"}`
 	flap := func(i int) {
 		if i%2 == 0 {
@@ -209,6 +211,7 @@ func TestPrimaryThatFlaps(t *testing.T) {
 		}
 		n.pass(250 * time.Millisecond)
 	}
+
 	for i := range 12 { // 3 s
 		flap(i)
 		if p := n.own(); p.PrimaryConf != n.at("05-x.conflist") {
@@ -221,6 +224,7 @@ func TestPrimaryThatFlaps(t *testing.T) {
 	if p := n.own(); p.PrimaryConf == n.at("05-x.conflist") {
 		t.Errorf("%s after 4 s", p.PrimaryConf)
 	}
+
 	// Once the first file is the primary, its flapping causes no new selection.
 	for i := range 472 { // 2 minutes all in all
 		flap(i)
@@ -231,6 +235,7 @@ func TestPrimaryThatFlaps(t *testing.T) {
 			t.Errorf("%d times %q", got, what)
 		}
 	}
+
 	// A suppressed error is logged later if it persists.
 	n.log.Reset()
 	n.pass(2 * time.Second)
@@ -253,6 +258,7 @@ func TestRestore(t *testing.T) {
 	n.write("10-a.conflist", confA)
 	own := n.at("00-weft.conflist")
 	n.pass(0)
+
 	damage := []func() error{
 		func() error { return os.Remove(own) },
 		func() error { return os.Rename(own, own+".cilium_bak") },
@@ -275,6 +281,7 @@ func TestRestore(t *testing.T) {
 	if got := strings.Count(n.log.String(), "restored the CNI configuration"); got != len(damage) {
 		t.Errorf("%d restores in the log", got)
 	}
+
 	// Restoring backs off against a persistent writer.
 	passes := 0
 	for range 200 {
@@ -347,17 +354,21 @@ func TestRestart(t *testing.T) {
 	n.pub.Allow()
 	n.write("10-a.conflist", confA)
 	n.pass(0)
+
 	n.must(os.Remove(n.at("10-a.conflist")))
 	n.write("20-b.conf", confB[:10])
 	n.start()
 	n.want(n.pass(time.Minute), "10-a.conflist", confA, conflist.ErrGone)
+
 	// Before Allow, the file is restored but not updated.
 	n.must(os.Rename(n.at("00-weft.conflist"), n.at("00-weft.conflist.cilium_bak")))
 	n.want(n.pass(time.Minute), "10-a.conflist", confA, conflist.ErrGone)
+
 	n.write("10-a.conflist", confB)
 	if n.want(n.pass(time.Minute), "10-a.conflist", confA, nil); n.pub.Status().Restored != 1 {
 		t.Errorf("status %+v", n.pub.Status())
 	}
+
 	n.must(os.Remove(n.at("10-a.conflist")))
 	// New options apply even if only the embedded primary is left.
 	n.opts.Extra = map[string]json.RawMessage{"namespaceIsolation": json.RawMessage("true")}
@@ -369,12 +380,14 @@ func TestRestart(t *testing.T) {
 	if !bytes.Contains(b, []byte(`"namespaceIsolation": true`)) {
 		t.Errorf("published %s", b)
 	}
+
 	// A truncated file is not adopted.
 	n.write("00-weft.conflist", string(b[:len(b)/2]))
 	n.start()
 	if st := n.pass(time.Minute); st.Published {
 		t.Errorf("status of a torn conf: %+v", st)
 	}
+
 	n.write("10-a.conflist", confA)
 	n.pub.Allow()
 	n.want(n.pass(time.Minute), "10-a.conflist", confA, nil)
@@ -441,20 +454,24 @@ func TestFullDisk(t *testing.T) {
 			t.Fatalf("fill: %v", err)
 		}
 	}
+
 	fill()
 	st := n.pass(0)
 	if st.Published || !errors.Is(st.Err, syscall.ENOSPC) {
 		t.Errorf("status %+v", st)
 	}
 	n.absent()
+
 	n.must(os.Remove(n.at("filler")))
 	n.want(n.pass(time.Second), "10-a.conflist", confA, nil)
+
 	n.write("10-a.conflist", confB)
 	fill()
 	st = n.pass(time.Second)
 	if p := n.own(); !errors.Is(st.Err, syscall.ENOSPC) || !st.Published || string(p.Primary) != confA {
 		t.Errorf("status %+v, primary %q", st, p.Primary)
 	}
+
 	n.must(os.Remove(n.at("filler")))
 	n.want(n.pass(time.Second), "10-a.conflist", confB, nil)
 	names, err := filepath.Glob(n.at(".*"))

@@ -175,6 +175,7 @@ func TestFind(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	tests := map[string]struct {
 		files   []conflist.File
 		current string
@@ -208,6 +209,7 @@ func TestFind(t *testing.T) {
 		"chained plugins unwanted":  {files: []conflist.File{{Path: "/d/1.conflist", Data: []byte(`{"name":"a","loadOnlyInlinedPlugins":true,"plugins":[{"type":"pa"}]}`), Chained: [][]byte{[]byte(`{`)}}}, want: verdict{"/d/1.conflist", `{"name":"a","loadOnlyInlinedPlugins":true,"plugins":[{"type":"pa"}]}`, ""}},
 		"unknown version is broken": {files: []conflist.File{file("05-a.conf", `{"name":"a","type":"pa","cniVersion":"7.0.0"}`)}, want: verdict{"", "", "no primary"}, skipped: 1},
 	}
+
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			c := conflist.Find(test.files, test.current)
@@ -231,11 +233,13 @@ func FuzzFind(f *testing.F) {
 		f.Add([]byte(s), []byte(`{"type":"pc"}`), true)
 		f.Add([]byte(s), []byte(`{`), false)
 	}
+
 	f.Fuzz(func(t *testing.T, data, chained []byte, chain bool) {
 		file := conflist.File{Path: "/d/10-x.conflist", Data: data}
 		if chain {
 			file.Chained = [][]byte{chained}
 		}
+
 		c := conflist.Find([]conflist.File{file}, "")
 		if (c.Primary == nil) == (c.Fault == nil) {
 			t.Fatalf("primary %q, error %v", c.Primary, c.Fault)
@@ -243,6 +247,7 @@ func FuzzFind(f *testing.F) {
 		if c.Primary == nil {
 			return
 		}
+
 		b, err := conflist.Render(options(), c.Primary)
 		if err != nil {
 			return

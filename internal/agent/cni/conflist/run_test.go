@@ -175,18 +175,21 @@ func TestTwoPublishers(t *testing.T) {
 	other, err := conflist.New(n.opts, slog.New(slog.DiscardHandler))
 	n.must(err)
 	n.write("10-a.conflist", confA)
+
 	for _, p := range []*conflist.Publisher{n.pub, other} {
 		p.Quick(5 * time.Millisecond)
 		p.Allow()
 	}
 	stopOne, stopOther := run(t, n.pub), run(t, other)
 	eventually.True(t, "published", n.holds(confA))
+
 	stop := n.readers(1)
 	for i := range 60 {
 		n.disturb(i)
 	}
 	n.write("10-a.conflist", confB)
 	eventually.True(t, "published at the end", n.holds(confB))
+
 	calm := func() bool {
 		a, b := n.pub.Status(), other.Status()
 		return a.Published && b.Published && a.PrimaryErr == nil && b.PrimaryErr == nil && a.Err == nil && b.Err == nil
@@ -195,6 +198,7 @@ func TestTwoPublishers(t *testing.T) {
 	stop()
 	stopOne()
 	stopOther()
+
 	before, err := os.Stat(n.at("00-weft.conflist"))
 	n.must(err)
 	for range 3 {

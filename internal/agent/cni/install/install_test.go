@@ -41,17 +41,20 @@ func newHost(t *testing.T) install.Options {
 func TestInstall(t *testing.T) {
 	o := newHost(t)
 	plugin := filepath.Join(o.BinDir, "weft-cni")
+
 	want := func(changed bool) {
 		t.Helper()
 		before, _ := os.Lstat(plugin)
 		got, err := install.Install(t.Context(), o)
 		must(t, err)
+
 		after, err := os.Lstat(plugin)
 		must(t, err)
 		b, err := os.ReadFile(plugin)
 		must(t, err)
 		source, err := os.ReadFile(o.Source)
 		must(t, err)
+
 		if string(b) != string(source) || after.Mode() != 0o755 {
 			t.Errorf("installed %q, mode %v", b, after.Mode())
 		}
@@ -62,12 +65,16 @@ func TestInstall(t *testing.T) {
 			t.Errorf("left %v", names)
 		}
 	}
+
 	want(true)
 	want(false)
+
 	must(t, os.WriteFile(o.BinDir+"/.weft-cni.77.tmp", []byte("half"), 0o600))
 	want(false)
+
 	must(t, os.WriteFile(o.Source, []byte("newer plugin"), 0o755))
 	want(true)
+
 	must(t, os.Chmod(plugin, 0o644))
 	want(true)
 	must(t, os.Truncate(plugin, 0))
@@ -131,6 +138,7 @@ func TestInstallFails(t *testing.T) {
 			must(f.T, os.WriteFile(f.Source, make([]byte, 1<<20), 0o755))
 		}, "no space left"},
 	}
+
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			o := newHost(t)

@@ -332,10 +332,12 @@ func TestUninstallWithWrongPaths(t *testing.T) {
 			h.add("pod-a")
 			before := tree(t, h.dir)
 			at := h.Options
+
 			c.change(h)
 			if name == "the conf has none" || name == "the conf is aside" {
 				before = tree(t, h.dir)
 			}
+
 			for _, force := range []bool{false, true} {
 				err := h.uninstall(force)
 				if err == nil || !strings.Contains(err.Error(), "--config") {
@@ -350,6 +352,7 @@ func TestUninstallWithWrongPaths(t *testing.T) {
 			if d := cmp.Diff(before, tree(t, h.dir)); d != "" || h.out.Len() > 0 {
 				t.Errorf("changed: %s%s", d, &h.out)
 			}
+
 			h.Options = at
 			if name == "the conf has none" {
 				return
@@ -478,6 +481,7 @@ func TestUninstallKilledAnywhere(t *testing.T) {
 		}
 		return 0
 	}})
+
 	kills := 0
 	for step, killed := first, true; killed && !t.Failed(); step++ {
 		if step < len(names) && slices.Contains([]string{"read", "close"}, names[step]) {
@@ -485,6 +489,7 @@ func TestUninstallKilledAnywhere(t *testing.T) {
 		}
 		h := installed(t)
 		h.add("pod-a")
+
 		killed = traced(t, "force", h.dir, ptrace.Command{KillAt: step}).Killed
 		if killed {
 			kills++
@@ -496,6 +501,7 @@ func TestUninstallKilledAnywhere(t *testing.T) {
 			}
 			h.untouched(b)
 		}
+
 		if err := h.uninstall(true); err != nil {
 			t.Fatalf("killed at %d, then: %v\n%s", step, err, &h.out)
 		}
@@ -504,6 +510,7 @@ func TestUninstallKilledAnywhere(t *testing.T) {
 			t.Errorf("killed at %d: calls %q", step, got)
 		}
 	}
+
 	if kills < 20 {
 		t.Errorf("killed only %d times", kills)
 	}

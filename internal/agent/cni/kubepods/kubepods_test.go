@@ -23,6 +23,7 @@ func TestUnreportedListsPodsThatNoOneAttached(t *testing.T) {
 	status := func(ip string) string {
 		return fmt.Sprintf(`%s, k8s.v1.cni.cncf.io/network-status: '[{"name":"pods","ips":[%q],"default":true}]'`, networks, ip)
 	}
+
 	server := kubetest.New(t)
 	for name, pod := range map[string]struct{ annotations, spec, status string }{
 		"early":        {networks, "", running},
@@ -39,6 +40,7 @@ func TestUnreportedListsPodsThatNoOneAttached(t *testing.T) {
 		server.Apply(fmt.Sprintf("apiVersion: v1\nkind: Pod\nmetadata: {name: %s, annotations: {%s}}\nspec: {nodeName: n1, %s}\nstatus: {%s}",
 			name, pod.annotations, pod.spec, pod.status))
 	}
+
 	cluster, err := informers.New(informers.Config{NodeName: "n1", Kubeconfig: server.Kubeconfig(nil)}, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
@@ -51,6 +53,7 @@ func TestUnreportedListsPodsThatNoOneAttached(t *testing.T) {
 		}
 	})
 	eventually.True(t, "the caches to sync", func() bool { return wake.Closed(cluster.Synced()) })
+
 	ownPrimary := map[string]bool{}
 	for _, pod := range (kubepods.Pods{Cluster: cluster}).Unreported() {
 		ownPrimary[pod.Name] = pod.OwnPrimary

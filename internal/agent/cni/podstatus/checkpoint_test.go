@@ -40,6 +40,7 @@ func TestChangesWhileAgentDown(t *testing.T) {
 				}
 				r.restart()
 				close(seen)
+
 				r.startAgent()
 				r.pod("a")
 				r.set("a", func(p *pod) { p.annotation = "[" + foreignText + "]" })
@@ -47,10 +48,12 @@ func TestChangesWhileAgentDown(t *testing.T) {
 				r.put(r.old)
 				r.advance(time.Minute)
 				r.stopAgent()
+
 				r.new = sandbox("c2", "a", "uid-a", "10.0.0.3/24")
 				c.while(r)
 				// Before the caches sync, nothing is removed or forgotten.
 				r.checkpoint.After = []<-chan struct{}{make(chan struct{})}
+
 				r.startAgent()
 				r.advance(time.Hour)
 				r.stopAgent()
@@ -60,11 +63,13 @@ func TestChangesWhileAgentDown(t *testing.T) {
 				if c.after != nil {
 					c.after(r)
 				}
+
 				var want []any
 				if c.want != nil {
 					want = c.want(r)
 				}
 				r.want("a", c.writes, append(want, foreign)...)
+
 				r.drop(r.old)
 				r.remove("a")
 				r.drop(r.new)

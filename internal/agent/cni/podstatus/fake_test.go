@@ -91,9 +91,11 @@ func (c *cluster) Annotate(ctx context.Context, ref planner.PodRef, _ string, va
 		defer c.mu.Unlock()
 		c.now--
 	}()
+
 	if _, exists := c.known(ref.Name); !exists && !cached { // the real client reads a pod that it has not cached
 		return fmt.Errorf("get: %w", ErrGone)
 	}
+
 	for {
 		now := value(old)
 		if now == old {
@@ -109,10 +111,12 @@ func (c *cluster) Annotate(ctx context.Context, ref planner.PodRef, _ string, va
 		if before != nil {
 			before(ref.Name)
 		}
+
 		again, err := c.patch(ref, old, now)
 		if !again {
 			return err
 		}
+
 		c.mu.Lock()
 		old = c.api[ref.Name].annotation
 		c.mu.Unlock()

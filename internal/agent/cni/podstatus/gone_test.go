@@ -277,7 +277,9 @@ func TestReportDuringReconcile(t *testing.T) {
 					go func() { r.Report(r.t.Context(), reportOf(s)); answered <- time.Since(start) }()
 					time.Sleep(time.Millisecond)
 				}
+
 				before(r)
+
 				if took := <-answered; took < time.Second || took > 1100*time.Millisecond {
 					t.Errorf("answered after %v", took)
 				}

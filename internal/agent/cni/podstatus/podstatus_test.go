@@ -98,6 +98,7 @@ func TestOneWriteForAnAdd(t *testing.T) {
 		s := sandbox("c1", "a", "uid-a", "10.0.0.2/24")
 		r.put(s)
 		r.lag(true)
+
 		start := time.Now()
 		if res := r.Report(r.t.Context(), reportOf(s)); !res.Done || res.Error != nil {
 			t.Errorf("answer %+v", res)
@@ -105,6 +106,7 @@ func TestOneWriteForAnAdd(t *testing.T) {
 		if took := time.Since(start); took != 0 {
 			t.Errorf("answered after %v, with the status written", took)
 		}
+
 		r.put(finished(s))
 		r.advance(10 * time.Second) // all that time the cache shows the old value
 		r.Changed("uid-a")
@@ -112,9 +114,11 @@ func TestOneWriteForAnAdd(t *testing.T) {
 		if st := r.State("uid-a"); !st.InSync || st.Error != "" || st.Desired != r.annotation("a") {
 			t.Errorf("state %+v", st)
 		}
+
 		r.lag(false)
 		r.advance(time.Hour)
 		r.want("a", 1, append(statusOf(s, "10.0.0.2"), foreign)...)
+
 		if r.asked != 1 {
 			t.Errorf("the client was asked %d times", r.asked)
 		}
@@ -287,12 +291,14 @@ func TestAnnotateFails(t *testing.T) {
 				return nil
 			}
 		})
+
 		s := sandbox("c1", "a", "uid-a", "10.0.0.2/24")
 		r.put(s)
 		start := time.Now()
 		if res := r.Report(r.t.Context(), reportOf(s)); !retryLater(res, errAPI.Error()) || time.Since(start) != DefaultStatusTimeout {
 			t.Errorf("answer %+v after %v", res, time.Since(start))
 		}
+
 		ctx, cancel := context.WithTimeout(r.t.Context(), time.Second)
 		defer cancel()
 		start = time.Now()
@@ -300,12 +306,14 @@ func TestAnnotateFails(t *testing.T) {
 			t.Errorf("answer %+v after %v, within the caller's second", res, time.Since(start))
 		}
 		r.put(finished(s))
+
 		b := sandbox("c2", "b", "uid-b", "10.0.0.3/24")
 		r.put(b)
 		start = time.Now()
 		if res := r.Report(r.t.Context(), reportOf(b)); !res.Done || time.Since(start) != 0 {
 			t.Errorf("the other pod waited %v", time.Since(start))
 		}
+
 		for range 100 { // pod updates do not shorten the backoff
 			r.Changed("uid-a")
 			r.advance(36 * time.Second)
@@ -322,6 +330,7 @@ func TestAnnotateFails(t *testing.T) {
 		if n := strings.Count(r.log.String(), "cannot update network-status"); n != 1 {
 			t.Errorf("logged %d times, want once", n)
 		}
+
 		r.switchTo(func() { r.fault = nil })
 		r.advance(time.Minute)
 		r.want("a", 2, statusOf(s, "10.0.0.2")...)
@@ -339,11 +348,13 @@ func TestRetryAfterForbiddenAndGone(t *testing.T) {
 		r.pod("a")
 		s := finished(sandbox("c1", "a", "uid-a", "10.0.0.2/24"))
 		r.switchTo(func() { r.fault = func(string) error { return fmt.Errorf("patch: %w", tooMany{20 * time.Second}) } })
+
 		r.put(s)
 		r.advance(19 * time.Second)
 		if r.asked != 1 {
 			t.Errorf("%d attempts before Retry-After expired", r.asked)
 		}
+
 		r.log.Reset()
 		// A missing permission is logged once an hour across all pods.
 		r.switchTo(func() { r.fault = func(string) error { return fmt.Errorf("patch: %w", ErrForbidden) } })
@@ -356,6 +367,7 @@ func TestRetryAfterForbiddenAndGone(t *testing.T) {
 		if r.Writes()["forbidden"] < 100 {
 			t.Errorf("writes %v", r.Writes())
 		}
+
 		// A deleted pod that is still cached is not retried.
 		r.switchTo(func() { r.fault = nil })
 		r.lag(true)

@@ -59,6 +59,7 @@ func (m *model) step() {
 	name := rapid.SampledFrom([]string{"a", "b"}).Draw(m.rt, "pod")
 	lives := m.lives[name]
 	last := len(lives) - 1
+
 	switch rapid.IntRange(0, 16).Draw(m.rt, "action") {
 	case 0, 1: // the runtime begins a sandbox
 		m.n++
@@ -122,6 +123,7 @@ func (m *model) step() {
 		m.restart()
 		m.stop = m.run()
 	}
+
 	if rapid.Bool().Draw(m.rt, "settles") {
 		synctest.Wait()
 	}
@@ -187,6 +189,7 @@ func (m *model) converge() {
 	m.lag(false)
 	m.endCalls()
 	m.advance(150 * time.Second) // longer than any backoff, shorter than the resync that would hide a lost update
+
 	for name, p := range m.api {
 		lives := m.lives[name]
 		m.nothingStale(name, p.annotation)
@@ -205,10 +208,12 @@ func (m *model) converge() {
 			m.rt.Fatalf("others' entries of %s: %s", name, d)
 		}
 	}
+
 	writes := m.written()
 	if limit := m.causes + m.grace; writes > limit {
 		m.rt.Fatalf("%d writes for %d reasons", writes, limit)
 	}
+
 	m.advance(time.Hour)
 	if again := m.written(); again != writes {
 		m.rt.Fatalf("%d writes at rest", again-writes)

@@ -303,6 +303,7 @@ func TestRealBurst(t *testing.T) {
 		}
 		return nil
 	}
+
 	var group sync.WaitGroup
 	for i := range pods {
 		name := fmt.Sprint("p", i)
@@ -314,6 +315,7 @@ func TestRealBurst(t *testing.T) {
 		})
 	}
 	group.Wait()
+
 	eventually.True(t, "all are finished", func() bool { return n.Counts().Finished == pods })
 	eventually.True(t, "nothing waits", func() bool { pending, _ := n.Lag(); return pending == 0 })
 	if n.written() != pods {

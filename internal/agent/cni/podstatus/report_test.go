@@ -47,8 +47,10 @@ func TestStatusBeforeStart(t *testing.T) {
 			s.Attachments = s.Attachments[:c.networks]
 			r.put(s)
 			synctest.Wait()
+
 			start := time.Now()
 			res := r.Report(r.t.Context(), reportOf(s))
+
 			assert.Equal(t, c.networks == 1, res.Done, name)
 			if !res.Done {
 				assert.True(t, retryLater(res, c.err.Error()), name)

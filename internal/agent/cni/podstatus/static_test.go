@@ -18,6 +18,7 @@ func TestStaticPodKeepsItsStatusAcrossARestart(t *testing.T) {
 		s.Body.Plan.PodUID = "uid-a"
 		return finished(s)
 	}
+
 	for name, replaced := range map[string]bool{"the sandbox stays": false, "the sandbox is replaced": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -25,6 +26,7 @@ func TestStaticPodKeepsItsStatusAcrossARestart(t *testing.T) {
 				var kept []PodEntries
 				r.checkpoint = &Checkpoint{Load: func() []PodEntries { return kept }, Save: func(all []PodEntries) { kept = all }}
 				r.restart()
+
 				stop := r.run()
 				r.pod("a")
 				first := static("c1")
@@ -34,6 +36,7 @@ func TestStaticPodKeepsItsStatusAcrossARestart(t *testing.T) {
 				if len(kept) != 1 || kept[0].UID != "uid-a" {
 					t.Fatalf("the checkpoint is %+v, want the mirror pod's UID", kept)
 				}
+
 				if replaced {
 					r.drop(first)
 				}
@@ -44,6 +47,7 @@ func TestStaticPodKeepsItsStatusAcrossARestart(t *testing.T) {
 					r.put(static("c2"))
 				}
 				r.advance(2 * withdrawDelay)
+
 				r.want("a", 1, statusOf(first, "10.0.0.2")...)
 			})
 		})

@@ -59,6 +59,7 @@ func TestTimings(t *testing.T) {
 		}
 		return out
 	}
+
 	for name, c := range map[string]struct {
 		live func(*writer)
 		want []Timing
@@ -131,7 +132,9 @@ func TestTimings(t *testing.T) {
 					return ok && s.Begun.Equal(w.at)
 				})
 			}
+
 			c.live(w)
+
 			eventually.True(r.t, "the record is gone", func() bool { return r.Counts() == Counts{} })
 			if d := cmp.Diff(c.want, r.timed()); d != "" {
 				t.Error(d)

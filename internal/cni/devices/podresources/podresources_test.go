@@ -332,11 +332,14 @@ func TestNoAnswer(t *testing.T) {
 				defer cancel()
 				return s.Devices(ctx, facts.PodRef{Namespace: "default", Name: "web", UID: "u1"})
 			}
+
 			_, err := ask()
 			wantError(t, err, "pod default/web", Socket(k.dir), "there is no checkpoint in "+k.dir)
+
 			k.write("{")
 			_, err = ask()
 			wantError(t, err, "pod default/web", Socket(k.dir), "kubelet_internal_checkpoint")
+
 			k.checkpoint("u1 ex.com/vf b", "u2 ex.com/vf c")
 			got, err := ask()
 			if d := cmp.Diff(Answer{Devices: deviceMap{"ex.com/vf": {"b"}}, From: []Method{Checkpoint}}, got); d != "" || err != nil {
@@ -390,6 +393,7 @@ func TestOneList(t *testing.T) {
 	// No List response contains the first pod, so every request tries Get and can be counted.
 	k.set(func() { k.hold, k.getFails = hold, fmt.Errorf("unknown pod") })
 	s := k.source()
+
 	var all sync.WaitGroup
 	all.Go(func() { devicesOf(t.Context(), t, s, "nobody", "u0") })
 	k.wait("a List", func() bool { return k.inside == 1 })
@@ -402,8 +406,10 @@ func TestOneList(t *testing.T) {
 		})
 	}
 	k.wait("all requests", func() bool { return len(k.calls) == 1+1+others })
+
 	close(hold)
 	all.Wait()
+
 	lists := 0
 	for _, c := range k.calls {
 		if c == "List" {

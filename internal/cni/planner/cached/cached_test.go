@@ -321,10 +321,12 @@ func TestErrors(t *testing.T) {
 			r.refused("web", "u1", c.want, c.text)
 		})
 	}
+
 	none := kubetest.New(t)
 	r := start(t, none).ready()
 	none.Inject(kubetest.Fault{Verb: "get", Body: `{"kind":"Pod","apiVersion":"v1","metadata":{}}`})
 	r.refused("web", "u1", cnierr.TryLater, "pod default/web: get pod default/web at ")
+
 	s := kubetest.New(t)
 	s.Apply(pod("web", "u1", "broken") + "---\nkind: NetworkAttachmentDefinition\nmetadata: {name: broken}\nspec: {config: {a: b}}\n")
 	start(t, s).ready().refused("web", "u1", cnierr.Config, "NetworkAttachmentDefinition default/broken: spec.config: is not a string")

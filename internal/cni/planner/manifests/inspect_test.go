@@ -51,11 +51,13 @@ metadata: {name: web}
 ---
 {
 `
+
 	var got []string
 	set := &manifests.Set{Inspect: func(p manifests.Problem) {
 		got = append(got, fmt.Sprintf("%s %s %v %s", p.Place, p.Field, p.Skipped, p.Text[:min(len(p.Text), 20)]))
 	}}
 	set.Add("f.yaml", []byte(text))
+
 	want := []string{
 		"f.yaml:24 metadata.annotations.b true must be a string, no",
 		"f.yaml:30  false pod default/web is a",
@@ -72,6 +74,7 @@ metadata: {name: web}
 	if nad := set.NADs[0].Marks["spec.config"]; nad != (manifests.Mark{Line: 28}) {
 		t.Errorf("mark of a JSON value %+v", nad)
 	}
+
 	set = &manifests.Set{Inspect: func(manifests.Problem) {}}
 	set.Add("f.yaml", []byte(text[:strings.Index(text, "---")]))
 	pod := set.Pods[0]

@@ -18,6 +18,7 @@ import (
 func TestLargeLists(t *testing.T) {
 	const count = 100
 	padding := strings.Repeat("x", splitThreshold/count)
+
 	for name, c := range map[string]struct {
 		head, item, tail string
 		warnings         int
@@ -34,6 +35,7 @@ func TestLargeLists(t *testing.T) {
 				text = fmt.Appendf(text, c.item, i, padding)
 			}
 			s := &Set{}
+
 			s.Add("f", append(text, c.tail...))
 			if len(s.Pods) != count || len(s.Warnings) != c.warnings {
 				t.Fatalf("%d pods, warnings %v", len(s.Pods), s.Warnings)

@@ -160,6 +160,7 @@ func TestMergeStatus(t *testing.T) {
 		return string(b)
 	}
 	const hot = `{"name": "x/hot", "interface": "hot0", "n": 9007199254740993, "z": [1.50]}`
+
 	for name, c := range map[string]struct{ old, want string }{
 		"nothing":                      {"", alone},
 		"ours":                         {alone, alone},
@@ -228,12 +229,14 @@ func TestStatusOfEarlierSandboxes(t *testing.T) {
 	if d := cmp.Diff(want, gone); d != "" {
 		t.Fatal(d)
 	}
+
 	own, err := StatusOf([]protocol.ReportAttachment{{Network: "default/neta", IfName: "net1"}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	const neta, old = `{"name":"default/neta"}`, `{"name":"default/netb","interface":"in1"},{"name":"default/netc","interface":"net3"}`
 	const others = `{"name":"default/netb","interface":"hot0"},{"name":"x/hot","interface":"in1"}`
+
 	for name, c := range map[string]struct {
 		status    *Status
 		old, want string

@@ -55,6 +55,7 @@ func TestLargeRequests(t *testing.T) {
 		}()
 		return echo(ctx, req)
 	}, smallBudget)
+
 	var all sync.WaitGroup
 	for i := range 16 {
 		all.Go(func() {
@@ -76,6 +77,7 @@ func TestLargeRequests(t *testing.T) {
 		r.asks(fmt.Sprint("small", i))
 	}
 	all.Wait()
+
 	if most > testBudget || most < largeConf {
 		t.Errorf("%d bytes were held at once, of at most %d", most, testBudget)
 	}
@@ -103,10 +105,12 @@ func TestStalledRequest(t *testing.T) {
 			return !free
 		})
 	}
+
 	r := start(t, socketPath(t), echo, func(s *Server) { smallBudget(s); s.arrive = 50 * time.Millisecond })
 	promise(r)
 	r.asks("after it")
 	r.waitForBudget()
+
 	r = start(t, socketPath(t), echo, smallBudget)
 	promise(r)
 	waiting := make(chan error, 1)

@@ -87,6 +87,7 @@ func start(t *testing.T, path string, handle Handle, edit func(*Server)) *rig {
 		edit(s)
 	}
 	r.Server = s
+
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- s.Run(ctx) }()
@@ -105,6 +106,7 @@ func start(t *testing.T, path string, handle Handle, edit func(*Server)) *rig {
 			t.Error(err)
 		}
 	})
+
 	select {
 	case <-s.Ready():
 	case err := <-done:
@@ -315,11 +317,13 @@ func TestIdle(t *testing.T) {
 			}
 		}
 	})
+
 	patient := r.conn()
 	req := request("p")
 	if err := protocol.Write(patient, protocol.Request{Version: 1, Verb: protocol.VerbPlan, TimeoutMS: 1, Plan: &req}); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range []*net.UnixConn{silent, slow} {
 		_ = c.SetReadDeadline(time.Now().Add(long))
 		if _, err := io.ReadAll(c); errors.Is(err, os.ErrDeadlineExceeded) {
@@ -332,6 +336,7 @@ func TestIdle(t *testing.T) {
 	if err := protocol.Read(patient, &res); err != nil {
 		t.Fatal(err)
 	}
+
 	_, _ = io.ReadAll(r.conn()) // ends when a later connection has been idle for too long
 	if err := protocol.Write(patient, protocol.Request{Version: 1, Verb: protocol.VerbPlan, Plan: &req}); err != nil {
 		t.Fatal(err)
@@ -402,6 +407,7 @@ func TestManyConnections(t *testing.T) {
 		mu.Unlock()
 		return echo(ctx, req)
 	}, nil)
+
 	var wg sync.WaitGroup
 	for i := range all {
 		// Raw connections keep hundreds of clients cheap.
@@ -419,6 +425,7 @@ func TestManyConnections(t *testing.T) {
 		})
 	}
 	wg.Wait()
+
 	if most != maxConnections {
 		t.Errorf("%d at once, want %d", most, maxConnections)
 	}

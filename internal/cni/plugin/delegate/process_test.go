@@ -75,6 +75,7 @@ func startCaller(t *testing.T, f *fixture, lock string) (*exec.Cmd, delegate.Gro
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), callerEnv+"="+string(text))
 	cmd.Stderr = os.Stderr
@@ -86,6 +87,7 @@ func startCaller(t *testing.T, f *fixture, lock string) (*exec.Cmd, delegate.Gro
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
+
 	line, err := bufio.NewReader(out).ReadString('\n')
 	if err != nil {
 		t.Fatalf("read started group: %v", err)
@@ -253,6 +255,7 @@ func TestLockOutlivesTheCaller(t *testing.T) {
 	cmd, g := startCaller(t, f, lock.Name())
 	eventually.True(t, "the delegate has started", func() bool { return len(f.records(false)) == 1 })
 	call := f.records(false)[0]
+
 	if call.PID != g.ID {
 		t.Errorf("group %d, want the delegate's own, %d", g.ID, call.PID)
 	}
@@ -262,6 +265,7 @@ func TestLockOutlivesTheCaller(t *testing.T) {
 	if held, err := delegate.LockOwners(lock); err != nil || !slices.Contains(held, cmd.Process.Pid) || !slices.Contains(held, call.PID) {
 		t.Errorf("holders %v, %v; want the caller %d and the delegate %d", held, err, cmd.Process.Pid, call.PID)
 	}
+
 	if err := cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
@@ -272,6 +276,7 @@ func TestLockOutlivesTheCaller(t *testing.T) {
 	if held, err := delegate.LockOwners(lock); err != nil || slices.Contains(held, cmd.Process.Pid) || !slices.Contains(held, call.PID) {
 		t.Errorf("holders %v, %v; want the delegate %d, not the caller", held, err, call.PID)
 	}
+
 	if err := delegate.KillGroups(t.Context(), lock, g); err != nil {
 		t.Fatal(err)
 	}
@@ -325,6 +330,7 @@ func TestKillGroupSparesOthers(t *testing.T) {
 		t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
 		return cmd
 	}
+
 	t.Run("PID reused by another process", func(t *testing.T) {
 		other := sleeper()
 		if err := delegate.KillGroups(t.Context(), lock, delegate.Group{ID: other.Process.Pid, Start: 1}); err != nil {
@@ -334,6 +340,7 @@ func TestKillGroupSparesOthers(t *testing.T) {
 			t.Error("a process with another start time was killed")
 		}
 	})
+
 	t.Run("one that waits for the lock", func(t *testing.T) {
 		opened, err := os.Open(lock.Name())
 		if err != nil {
@@ -355,6 +362,7 @@ func TestKillGroupSparesOthers(t *testing.T) {
 			t.Errorf("waiter alive %v, holder alive %v", alive(waiter.Process.Pid), alive(holder.Process.Pid))
 		}
 	})
+
 	t.Run("a group without leader and lock", func(t *testing.T) {
 		f := newFixture(t, "1.0.0", `"type":"pa","child":{"ADD":"1m"}`)
 		var g delegate.Group
@@ -373,6 +381,7 @@ func TestKillGroupSparesOthers(t *testing.T) {
 			_ = p.Kill()
 		}
 	})
+
 	t.Run("this process", func(t *testing.T) {
 		if err := delegate.KillGroups(t.Context(), nil, delegate.Group{ID: syscall.Getpgrp(), Start: 1}); err != nil {
 			t.Fatal(err)

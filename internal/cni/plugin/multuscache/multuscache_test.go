@@ -136,6 +136,7 @@ func TestLoadWithResults(t *testing.T) {
 		// From before libcni 0.8.
 		"results/netc-" + id + "-foo0": `{"cniVersion":"0.2.0","ip4":{"ip":"10.0.0.3/24"}}`,
 	})
+
 	got, err := Load(dir, id, "eth0")
 	must(t, err)
 	wantAttachments(t, got, []Attachment{
@@ -255,6 +256,7 @@ func TestTornScratchFileFallsBackToResults(t *testing.T) {
 		"results/unrelated-99999999-net1":     cache("99999999", confB, "net1"),
 		"results/neta-" + id + "-net3.backup": "",
 	})
+
 	got, err := Load(dir, id, "eth0")
 	if err == nil || !strings.Contains(err.Error(), "broken-") {
 		t.Errorf("error is %v", err)
@@ -264,6 +266,7 @@ func TestTornScratchFileFallsBackToResults(t *testing.T) {
 		{Attachment: plan.Attachment{Network: "neta", IfName: "net9", Conf: neta}, Result: []byte(`{"r":"net9"}`)},
 		{Attachment: plan.Attachment{Network: "neta", IfName: "net10", Conf: neta}, Result: []byte(`{"r":"net10"}`)},
 	})
+
 	must(t, Remove(dir, id))
 	left, err := filepath.Glob(dir + "/*/*" + id + "*")
 	must(t, err)
@@ -385,6 +388,7 @@ func FuzzParse(f *testing.F) {
 	for _, seed := range []string{good, good[:80], "[]", "null", "", `[null]`, `[{"Bytes":"e30="}]`, list(scratchEntry("a", noName, `"ifnameRequest":"a/b",`))} {
 		f.Add([]byte(seed), []byte(`{"kind":"cniCacheV1","containerId":"`+id+`","ifName":"eth0","config":"e30=","cniArgs":[["a","b"]],"result":{}}`))
 	}
+
 	f.Fuzz(func(t *testing.T, scratch, cache []byte) {
 		entries, err := Parse(scratch)
 		if err == nil && len(entries) == 0 {
@@ -404,6 +408,7 @@ func FuzzParse(f *testing.F) {
 			}
 			got = append(got, a)
 		}
+
 		for _, a := range got {
 			if a.IfName == "" || len(a.Conf.Plugins) == 0 {
 				t.Fatalf("attachment %+v cannot be undone", a)

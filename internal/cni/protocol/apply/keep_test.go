@@ -40,8 +40,10 @@ func TestLauncherKeepsWhatItsGuestUses(t *testing.T) {
 		for _, a := range attachments(c.has) {
 			s.Attachments = append(s.Attachments, record.Attachment{Attachment: a, Attempted: true, Done: true})
 		}
+
 		err := apply.KeepForGuest(s, p)
 		d := apply.Difference(s, p)
+
 		names := func(items []int) (all []string) {
 			for _, i := range items {
 				all = append(all, d.All[i].Network+"@"+d.All[i].IfName)

@@ -170,12 +170,14 @@ func TestSandboxStopsDuringSynchronize(t *testing.T) {
 	endsNow, firstNow := sync.OnceFunc(func() { close(ends) }), sync.OnceFunc(func() { close(first) })
 	t.Cleanup(endsNow)
 	t.Cleanup(firstNow)
+
 	rt, stop := r.runtime(pod("freed", "/run/netns/a"), pod("ends", "/run/netns/b"), pod("ended", "/run/netns/c"), pod("first", "/run/netns/d"), pod("old", "/run/netns/e"))
 	// Stop it before recovery has finished.
 	if err := rt.StopPodSandbox(t.Context(), &api.StopPodSandboxRequest{Pod: pod("ended", "/run/netns/c")}); err != nil {
 		t.Fatal(err)
 	}
 	r.until("detach ended", "attach p1 freed /run/netns/a yields")
+
 	r.blockedIn("ends")
 	if err := rt.StopPodSandbox(t.Context(), &api.StopPodSandboxRequest{Pod: pod("ends", "/run/netns/b")}); err != nil {
 		t.Fatal(err)
@@ -184,6 +186,7 @@ func TestSandboxStopsDuringSynchronize(t *testing.T) {
 	// The Attach that overlapped the stop is undone.
 	seen := []string{"detach ended", "attach p1 freed /run/netns/a yields", "detach ends", "attach p1 ends /run/netns/b yields", "detach ends"}
 	r.until(seen...)
+
 	r.blockedIn("first")
 	stop()
 	rt.Stop()
@@ -194,6 +197,7 @@ func TestSandboxStopsDuringSynchronize(t *testing.T) {
 	r.runtime(pod("new", "/run/netns/f"))
 	seen = append(seen, "attach p1 new /run/netns/f yields")
 	r.until(seen...)
+
 	firstNow()
 	r.until(append(seen, "attach p1 first /run/netns/d yields")...)
 	r.mu.Lock()
@@ -279,12 +283,14 @@ func TestRuntimeEndsEarly(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	b := exitingRuntime{registered: make(chan struct{})}
 	api.RegisterRuntimeService(server, b)
 	served := make(chan error)
 	go func() { served <- server.Serve(context.Background(), calls) }()
 	mux.Unblock()
 	<-b.registered
+
 	if err := server.Shutdown(t.Context()); err != nil { // waits until the response is sent
 		t.Error(err)
 	}

@@ -142,6 +142,7 @@ func TestLifecycle(t *testing.T) {
 	bubble(t, h, 2, func(r *rig) {
 		dev, saved := prepare(t, r, Device{IfName: "dummy1"})
 		later()
+
 		if got := h.names(); got != "bridge:br0 dummy:dummy1" {
 			t.Errorf("the host has %s", got)
 		}
@@ -156,12 +157,14 @@ func TestLifecycle(t *testing.T) {
 		if diff := cmp.Diff(r.HostState(dev, saved), kernel.StateOf(link)); diff != "" {
 			t.Error(diff)
 		}
+
 		// A link destroyed with its sandbox is recreated with the same MAC.
 		h.change(func() { h.links = h.links[:1] })
 		again, err := r.Setup(t.Context(), dev, v2alpha1.DeviceConfig{}, saved)
 		if err != nil || again != dev {
 			t.Errorf("%+v, %v; want %+v", again, err, dev)
 		}
+
 		for range 2 {
 			if err := r.Free(t.Context(), dev, v2alpha1.DeviceConfig{}, saved); err != nil {
 				t.Error(err)
@@ -242,6 +245,7 @@ func TestCrash(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				h.crash = method
 				_, err = r.Setup(t.Context(), d, v2alpha1.DeviceConfig{}, saved)
 				if method != "Remove" && !errors.Is(err, errCrash) {
@@ -252,6 +256,7 @@ func TestCrash(t *testing.T) {
 						t.Fatalf("no crash: %v", err)
 					}
 				}
+
 				h.crash = ""
 				h.crashed = false
 				want := "bridge:br0"

@@ -25,6 +25,7 @@ func TestFakeKernelLifecycle(t *testing.T) {
 	r := New(Config{Spec: v2alpha1.DummyConfig{Enabled: true, Count: 3}, Kernel: m, Log: slog.New(slog.DiscardHandler)})
 	config := v2alpha1.DeviceConfig{PodIfName: "net1"}
 	d := Device{IfName: "dummy1"}
+
 	saved, err := r.Inspect(d, config)
 	if err != nil {
 		t.Fatal(err)
@@ -32,6 +33,7 @@ func TestFakeKernelLifecycle(t *testing.T) {
 	if diff := cmp.Diff(before, m.Snapshot()); diff != "" {
 		t.Errorf("inspect changed something: %s", diff)
 	}
+
 	dev, err := r.Setup(t.Context(), d, config, saved)
 	if err != nil {
 		t.Fatal(err)
@@ -50,6 +52,7 @@ func TestFakeKernelLifecycle(t *testing.T) {
 		}
 	}
 	move(host, pod, "net1")
+
 	m.DestroyNamespace(pod.Path)
 	pod = m.AddNamespace(pod.Path)
 	again, err := r.Setup(t.Context(), dev, config, saved)
@@ -57,6 +60,7 @@ func TestFakeKernelLifecycle(t *testing.T) {
 		t.Fatalf("%+v, %v; want %+v", again, err, dev)
 	}
 	move(host, pod, "net1")
+
 	move(pod, host, r.HostState(dev, saved).Name)
 	link, err := r.Link(host, dev, saved)
 	if err != nil {
@@ -65,6 +69,7 @@ func TestFakeKernelLifecycle(t *testing.T) {
 	if diff := cmp.Diff(r.HostState(dev, saved), kernel.StateOf(link)); diff != "" {
 		t.Error(diff)
 	}
+
 	for range 2 {
 		if err := r.Free(t.Context(), dev, config, saved); err != nil {
 			t.Fatal(err)

@@ -33,6 +33,7 @@ func TestRealLifecycle(t *testing.T) {
 		Kernel: machine,
 		Log:    slog.New(slog.NewTextHandler(t.Output(), nil)),
 	})
+
 	published := make(chan []device.Device, 10)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
@@ -51,6 +52,7 @@ func TestRealLifecycle(t *testing.T) {
 	case <-time.After(time.Minute):
 		t.Fatal("nothing was published")
 	}
+
 	saved, err := m.Inspect(dev, v2alpha1.DeviceConfig{})
 	if err != nil {
 		t.Fatal(err)
@@ -73,12 +75,14 @@ func TestRealLifecycle(t *testing.T) {
 	if diff := cmp.Diff(m.HostState(dev, saved), kernel.StateOf(link)); diff != "" {
 		t.Error(diff)
 	}
+
 	if err := m.Free(t.Context(), dev, v2alpha1.DeviceConfig{}, saved); err != nil {
 		t.Fatal(err)
 	}
 	if link, err := m.Link(kernel.Namespace{}, dev, saved); !errors.Is(err, kernel.ErrNoLink) {
 		t.Errorf("the link still exists: %v, %v", link, err)
 	}
+
 	// A foreign link.
 	foreign, err := machine.AddDummy(kernel.Namespace{}, dev.Name())
 	if err != nil {

@@ -37,12 +37,14 @@ func TestUnusableInterfaces(t *testing.T) {
 		}
 		k.AddLink(kernel.Namespace{}, kernel.Link{Name: "eth1", Parent: "virtio/virtio1"})
 		k.AddLink(kernel.Namespace{}, kernel.Link{Name: "unlisted", Parent: "virtio/virtio2"})
+
 		m := New(Config{Kernel: k, Prepared: func(string) bool { return false }})
 		spec := v2alpha1.HostNICConfig{Enabled: true, IfNames: []string{"eth1"}}
 		found := m.scan(spec).Devices
 		if len(found) != 1 || found[0].Name() != "nic-eth1" {
 			t.Fatalf("found %v", found)
 		}
+
 		k.ChangeLink(kernel.Namespace{}, "eth1", change)
 		if got := m.scan(spec); len(got.Devices) > 0 || !strings.Contains(fmt.Sprint(got.Problems), want) {
 			t.Errorf("scan: got %v, want %q", got, want)

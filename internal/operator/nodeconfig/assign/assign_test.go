@@ -50,6 +50,7 @@ func (w world) table() *assign.Table {
 func TestTable(t *testing.T) {
 	bad := &metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{{Key: "role", Operator: "Foo"}}}
 	two := map[string]map[string]string{"n1": {"role": "x"}, "n2": nil}
+
 	for _, c := range []struct {
 		name    string
 		world   world
@@ -131,6 +132,7 @@ func TestTable(t *testing.T) {
 					t.Errorf("node %s is %q, not %q", name, got, want)
 				}
 			}
+
 			for name, want := range c.configs {
 				s, ok := table.Config(name)
 				if !ok {
@@ -191,11 +193,13 @@ func (w world) naive() (nodes, configs map[string]string) {
 		}
 		return selector.Matches(labelsOf(labels))
 	}
+
 	nodes, configs = map[string]string{}, map[string]string{}
 	for n := range w.nodes {
 		nodes[n] = "unselected"
 	}
 	occupied := map[string]bool{}
+
 	for _, c := range order {
 		free := true
 		for n := range w.nodes {
@@ -211,6 +215,7 @@ func (w world) naive() (nodes, configs map[string]string) {
 		default:
 			configs[c.Name] = "governed"
 		}
+
 		for n := range w.nodes {
 			switch {
 			case !selects(c, n):
@@ -265,6 +270,7 @@ func step(t *rapid.T, w world, table *assign.Table) {
 	names := []string{"n1", "n2", "n3", "n4"}
 	configs := []string{"a", "b", "c", "d"}
 	n, c := rapid.SampledFrom(names).Draw(t, "node"), rapid.SampledFrom(configs).Draw(t, "configuration")
+
 	switch rapid.IntRange(0, 4).Draw(t, "what") {
 	case 0:
 		w.nodes[n] = map[string]string{"role": rapid.SampledFrom([]string{"x", "y", "z"}).Draw(t, "role")}

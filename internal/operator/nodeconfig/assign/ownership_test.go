@@ -31,6 +31,7 @@ func TestPlan(t *testing.T) {
 	adopted := map[string]string{assign.Cluster: "a", assign.Adopted: `{"pools":[{"name":"hand","filter":{}}]}`}
 	governed := assign.Decision{Node: "n1", Exists: true, State: assign.Governed, Config: "a"}
 	unselected := assign.Decision{Node: "n1", State: assign.Unselected}
+
 	for _, c := range []struct {
 		name        string
 		decision    assign.Decision
@@ -73,6 +74,7 @@ func TestPlan(t *testing.T) {
 			if step.Do != c.do || step.Why == "" {
 				t.Fatalf("step is %s (%s), not %s", step.Do, step.Why, c.do)
 			}
+
 			if c.pool == "" {
 				return
 			}
