@@ -4,13 +4,9 @@
 package source
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"net"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,50 +17,6 @@ import (
 	"github.com/weftnet/weft/internal/vm/libvirttest"
 	"github.com/weftnet/weft/vmistatus"
 )
-
-// startWatcher runs a Watcher inside a synctest bubble. latest returns its current snapshot.
-func startWatcher(t *testing.T, f *libvirttest.Fake) (_ *Watcher, latest func() Snapshot) {
-	t.Helper()
-	var mu sync.Mutex
-	var last Snapshot
-	w := NewWatcher(Config{
-		Dial: func(context.Context) (net.Conn, error) {
-			silent := false
-			f.Set(func() { silent = f.Silent && f.State == 0 })
-			if silent {
-				return nil, errors.New("no listener")
-			}
-			return f.Dial(), nil
-		},
-		URIs:   []string{"qemu:///session"},
-		Domain: "ns_vm",
-		Log:    slog.New(slog.DiscardHandler),
-		Changed: func(s Snapshot) {
-			mu.Lock()
-			defer mu.Unlock()
-			last = s
-		},
-	})
-
-	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		_ = w.Run(ctx)
-	}()
-	t.Cleanup(func() {
-		cancel()
-		<-done
-		f.Drop()
-		synctest.Wait()
-	})
-	return w, func() Snapshot {
-		synctest.Wait()
-		mu.Lock()
-		defer mu.Unlock()
-		return last
-	}
-}
 
 // Polling is fast until the guest has an address, then slow.
 func TestPolling(t *testing.T) {
