@@ -82,6 +82,10 @@ func (c *simClock) spawn(work func()) {
 
 // close lets all tasks finish.
 func (c *simClock) close() {
+	if c.current != nil {
+		return // a task has panicked, and will never finish
+	}
+
 	for len(c.idle) < len(c.tasks) {
 		c.next(c.elapsed + time.Hour)
 	}
