@@ -4,6 +4,7 @@
 package addresses
 
 import (
+	"context"
 	"net/http"
 	"net/netip"
 	"testing"
@@ -144,4 +145,20 @@ func TestFailedWriteIsReportedUnlessItsObjectHasChanged(t *testing.T) {
 			assert.Equal(t, tt.warns, c.warnings.Len() > 0, "warnings: %s", &c.warnings)
 		})
 	}
+}
+
+// Otherwise the operator would stay the leader, and check nothing.
+func TestPanicInACheckEndsTheController(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	c.applyNetwork("data", plain)
+	c.lease.Spec.Holders = nil
+	c.events = nil // so the event about the unneeded address panics
+	controller := c.controller(time.Hour)
+	ctx, cancel := context.WithTimeout(t.Context(), eventually.Timeout)
+	defer cancel()
+
+	assert.Panics(t, func() { controller.Start(ctx) })
+
+	assert.NoError(t, ctx.Err(), "the panic came only when the context ended")
 }

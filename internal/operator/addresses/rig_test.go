@@ -80,8 +80,8 @@ func (c *cluster) applyNetwork(name, keys string) {
 		spec: {config: '{"type":"macvlan","ipam":{"type":"weft-ipam",` + keys + `}}'}}`)
 }
 
-// start stores the objects and runs a Controller.
-func (c *cluster) start(interval time.Duration) (stop func()) {
+// controller stores the objects, and returns a Controller whose cache runs.
+func (c *cluster) controller(interval time.Duration) *Controller {
 	c.t.Helper()
 	conn := &clientrest.Config{Host: c.server.URL()}
 	watched, err := cache.New(conn, cache.Features{IPAM: true, Namespace: "weft"}, slog.New(slog.DiscardHandler))
@@ -108,11 +108,20 @@ func (c *cluster) start(interval time.Duration) (stop func()) {
 		Log:          slog.New(slog.NewTextHandler(&c.warnings, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	})
 
+	go watched.Start(c.t.Context())
+	eventually.NoError(c.t, "the cache syncs", controller.SyncError)
+	eventually.NoError(c.t, "the NADs are listed", controller.networks.SyncError) // Start waits only briefly for them
+	return controller
+}
+
+// start runs a Controller.
+func (c *cluster) start(interval time.Duration) (stop func()) {
+	c.t.Helper()
+	controller := c.controller(interval)
+
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var running sync.WaitGroup
 	c.t.Cleanup(running.Wait)
-	running.Go(func() { assert.NoError(c.t, watched.Start(ctx)) })
-	eventually.NoError(c.t, "the cache syncs", controller.SyncError)
 	running.Go(func() { assert.NoError(c.t, controller.Start(ctx)) })
 	return func() {
 		cancel()
