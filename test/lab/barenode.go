@@ -33,7 +33,7 @@ type BareNode struct {
 	*Node
 	Client *kubernetes.Clientset // the administrator's, unaffected by SetAPIReachable
 
-	api apiProxy
+	api relay // to the API server
 }
 
 // BareOptions adds host files to a bare node, whose own files are in memory. Keys are paths on the node.

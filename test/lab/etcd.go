@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os/exec"
 	"slices"
 )
 
@@ -55,13 +56,21 @@ func (cp *ControlPlane) Compact(ctx context.Context, version string) error {
 	}{version})
 }
 
+// EtcdCanStream reports whether etcd is new enough for the API server to stream lists. It counts no 3.4 as that,
+// although the last ones are.
+func (cp *ControlPlane) EtcdCanStream(ctx context.Context) (bool, error) {
+	args := append(cp.kube.Command(Etcd), "--version")
+	out, err := exec.CommandContext(ctx, args[0], args[1:]...).Output()
+	return !bytes.Contains(out, []byte("Version: 3.4.")), err
+}
+
 // callEtcd sends a request to a method of etcd's key-value service.
 func (cp *ControlPlane) callEtcd(ctx context.Context, method string, message any) error {
 	body, err := json.Marshal(message)
 	if err != nil {
 		return err
 	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://127.0.0.1:2379/v3/kv/"+method, bytes.NewReader(body))
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+etcdAddress+"/v3/kv/"+method, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
