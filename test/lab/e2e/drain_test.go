@@ -4,22 +4,18 @@
 package e2e_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync"
 	"testing"
 	"testing/fstest"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/weftnet/weft/internal/wake"
 	"github.com/weftnet/weft/test/lab"
 )
 
@@ -63,28 +59,16 @@ func TestDrainsAdmitNoPodWithoutPlacement(t *testing.T) {
 	r := newRig(t)
 	r.withPlacement()
 
-	admitting, stop := context.WithCancel(t.Context())
-	var admissions sync.WaitGroup
-	defer admissions.Wait()
-	defer stop()
-	admissions.Go(func() {
-		pods := 0
-		for ; wake.Pause(admitting, 50*time.Millisecond); pods++ {
-			if err := r.admitsWithPlacement(); err != nil {
-				t.Error(err)
+	r.placesAStreamOfPods(true, func() {
+		for i := range drains {
+			node := r.cp.Nodes()[i%2].Name
+			out := r.kubectl("drain", node, "--ignore-daemonsets", "--timeout=3m")
+			r.kubectl("uncordon", node)
+			if !strings.Contains(out, "pod/weft-operator") {
+				t.Errorf("drain %d evicted no replica, want at least one:\n%s", i+1, out)
 			}
 		}
-		r.step("%d pods were admitted", pods)
 	})
-
-	for i := range drains {
-		node := r.cp.Nodes()[i%2].Name
-		out := r.kubectl("drain", node, "--ignore-daemonsets", "--timeout=3m")
-		r.kubectl("uncordon", node)
-		if !strings.Contains(out, "pod/weft-operator") {
-			t.Errorf("drain %d evicted no replica, want at least one:\n%s", i+1, out)
-		}
-	}
 }
 
 func TestOnlyNodeCanBeDrained(t *testing.T) {

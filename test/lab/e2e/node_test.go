@@ -190,8 +190,13 @@ func (r *rig) agentPID() int {
 	if err != nil {
 		return 0
 	}
+	return programPID(pod, agentName)
+}
+
+// programPID returns the host PID of a program in a pod, or 0 if it is not running.
+func programPID(pod *corev1.Pod, program string) int {
 	for _, pid := range processes(string(pod.UID)) {
-		if comm, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid)); err == nil && strings.TrimSpace(string(comm)) == agentName {
+		if comm, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid)); err == nil && strings.TrimSpace(string(comm)) == program {
 			return pid
 		}
 	}
