@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -47,7 +46,7 @@ func disruptions() []chaosOperation {
 		{2, (*chaos).restartOperator},
 		{2, func(c *chaos) { c.restartOnNode(lab.Kubelet) }},
 		{2, func(c *chaos) { c.restartOnNode(lab.Containerd) }},
-		{2, (*chaos).restartAPIServer},
+		{2, (*chaos).restartAPIServers},
 		{2, (*chaos).moveRange},
 		{2, (*chaos).changeSpace},
 		{1, (*chaos).recreateNAD},
@@ -163,13 +162,6 @@ func (c *chaos) agentOutage() {
 	c.awaitPorts(r.node)
 }
 
-func (c *chaos) restartOperator() {
-	c.note("restart the operator")
-	operator := metav1.ListOptions{LabelSelector: "app.kubernetes.io/component=operator"}
-	c.must(c.kube.CoreV1().Pods(agentNamespace).DeleteCollection(c.t.Context(), metav1.DeleteOptions{}, operator))
-	c.change()
-}
-
 func (c *chaos) restartOnNode(process string) {
 	n, signal := pick(c, c.cp.Nodes()...), pick(c, syscall.SIGTERM, syscall.SIGKILL)
 	c.beginChange()
@@ -177,49 +169,6 @@ func (c *chaos) restartOnNode(process string) {
 	c.must(n.End(c.t.Context(), process, signal))
 	c.must(n.Start(process))
 	c.must(n.RuntimeReady(c.t.Context()))
-}
-
-// restartAPIServer causes an outage. A long one lasts until the operator has lost its lease and exited.
-func (c *chaos) restartAPIServer() {
-	long := pick(c, false, true)
-	var operator string
-	if long {
-		operator = c.operatorProcess()
-	}
-	c.beginChange()
-	c.note("kill and restart the API server (long outage: %t)", long)
-	c.must(c.cp.End(c.t.Context(), lab.APIServer, syscall.SIGKILL))
-	n := pick(c, c.cp.Nodes()...)
-	if pick(c, false, true) {
-		c.replaceLink(n)
-	}
-	c.await("the operator to exit", func([]audit.Sandbox) error {
-		if long && exists(operator) {
-			return errors.New(operator + " exists")
-		}
-		return nil
-	})
-	c.must(c.cp.Start(lab.APIServer))
-	c.meanwhile("the API server", func() error { return c.cp.Ready(c.t.Context()) })
-	c.awaitPorts(n)
-}
-
-// operatorProcess waits until the only operator is the leader, and returns its directory in /proc.
-func (c *chaos) operatorProcess() (dir string) {
-	start := time.Now()
-	c.wait("the operator to lead", func() error {
-		lease, err := c.kube.CoordinationV1().Leases(agentNamespace).Get(c.t.Context(), "weft-operator", metav1.GetOptions{})
-		if err != nil {
-			return err
-		}
-		pids, err := c.node.Exec(c.t.Context(), "busybox", "pidof", "weft-operator")
-		dir = fmt.Sprintf("/proc/%d/root/proc/%s", c.node.PID(), strings.TrimSpace(pids))
-		if err == nil && (!exists(dir) || !lease.Spec.RenewTime.After(start)) {
-			err = errors.New("it has not renewed its lease")
-		}
-		return err
-	})
-	return dir
 }
 
 // meanwhile looks for duplicates while f runs.

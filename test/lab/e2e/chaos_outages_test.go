@@ -14,24 +14,13 @@ import (
 // stepsPerOutage gives a run of 60 operations each kind of outage.
 const stepsPerOutage = 4
 
-// nodeOutages spare the first node, which has the operator and the pods with host-local.
+// nodeOutages spare the first node, which has the pods with host-local.
 func nodeOutages() []chaosOperation {
 	return []chaosOperation{
 		{1, func(c *chaos) { c.reboot() }},
-		{1, (*chaos).rebootWithoutState},
+		{1, func(c *chaos) { c.reboot(stateDir) }},
 		{1, (*chaos).drain},
 	}
-}
-
-func (c *chaos) rebootWithoutState() {
-	if c.oldPods { // their leases cannot prove a reboot
-		for _, w := range c.workloads {
-			c.restart(w)
-		}
-		c.audit()
-		c.oldPods = false
-	}
-	c.reboot(stateDir)
 }
 
 // reboot restarts a node without a drain. The StatefulSet has a pod there, which is also on the network with sbr.

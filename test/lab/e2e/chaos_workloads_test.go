@@ -97,6 +97,25 @@ func (c *chaos) network(name string) *chaosNetwork {
 	return c.networks[slices.IndexFunc(c.networks, func(n *chaosNetwork) bool { return n.Name == name })]
 }
 
+// nad applies a NAD that asks for placement. Only one network needs a label from the operator, so that the pods of the
+// others can start on a new node before its agent.
+func (c *chaos) nad(name, config string) {
+	c.t.Helper()
+	annotations := map[string]string{"k8s.v1.cni.cncf.io/nodeSelector": corev1.LabelOSStable + "=linux"}
+	if name == "legacy" {
+		annotations["weftnet.github.io/host-link"] = "chaos1"
+	}
+
+	text, _ := json.Marshal(annotations)
+	manifest := fmt.Appendf(nil, `
+apiVersion: k8s.cni.cncf.io/v1
+kind: NetworkAttachmentDefinition
+metadata: {name: %s, annotations: %s}
+spec: {config: %q}`, name, text, config)
+	_, err := c.nads.Namespace(c.ns).Patch(c.t.Context(), name, types.ApplyPatchType, manifest, metav1.PatchOptions{FieldManager: "chaos"})
+	c.must(err)
+}
+
 // workload is a Deployment or a StatefulSet.
 type workload struct {
 	kind, name string
@@ -228,6 +247,8 @@ func (c *chaos) settled() error {
 	}
 	for _, pod := range pods.Items {
 		switch phase := pod.Status.Phase; {
+		case pod.Spec.NodeSelector[corev1.LabelOSStable] == "":
+			c.t.Fatalf("pod %s was admitted without placement", pod.Name)
 		case pod.DeletionTimestamp != nil:
 			return fmt.Errorf("pod %s is terminating", pod.Name)
 		case phase == corev1.PodPending:

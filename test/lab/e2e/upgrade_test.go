@@ -22,7 +22,7 @@ import (
 )
 
 // previousRelease is the commit of the newest release. TestUpgrade and TestChaos start from it.
-const previousRelease = "0d6e9fe620f19aa477389fbe73fb4867a4ca7d34"
+const previousRelease = "696b952597b9f0f7d3bc85bce86565091635ca10"
 
 const upgradePools = `
 apiVersion: cilium.io/v2alpha1
@@ -166,14 +166,18 @@ func (r *rig) helmAndWait(args ...string) error {
 
 func (r *rig) cleanExceptOperator() {
 	r.wait("the node to be clean", func() error {
-		pods, err := r.kube.CoreV1().Pods(agentNamespace).List(r.ctx(), metav1.ListOptions{LabelSelector: "app.kubernetes.io/component=operator"})
+		pods, err := r.kube.CoreV1().Pods(agentNamespace).List(r.ctx(), operatorPods)
 		if err != nil {
 			return err
 		}
-		if len(pods.Items) == 0 {
-			return r.leftovers()
+
+		var here []*corev1.Pod
+		for _, pod := range pods.Items {
+			if pod.Spec.NodeName == r.node.Name {
+				here = append(here, &pod)
+			}
 		}
-		return r.leftovers(&pods.Items[0])
+		return r.leftovers(here...)
 	})
 }
 
