@@ -10,11 +10,13 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"os"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -45,16 +47,22 @@ const (
 type hardware struct {
 	mu    sync.Mutex
 	vlan  map[string]int32
-	pod   map[string]string // by device: the claim whose pod has its link
-	fault map[string]error  // by "call device"
-	calls map[string]int    // by call
+	pod   map[string]string              // by device: the claim whose pod has its link
+	fault map[string]error               // by "call device"
+	calls map[string]int                 // by call
+	links map[device.Key]device.Presence // the answer of Verify
 	// step is called before and after each side effect. It may panic.
 	step func(what string)
 }
 
 func newHardware() *hardware {
 	return &hardware{
-		vlan: map[string]int32{}, pod: map[string]string{}, fault: map[string]error{}, calls: map[string]int{}, step: func(string) {},
+		vlan:  map[string]int32{},
+		pod:   map[string]string{},
+		fault: map[string]error{},
+		calls: map[string]int{},
+		links: map[device.Key]device.Presence{},
+		step:  func(string) {},
 	}
 }
 
@@ -181,7 +189,12 @@ func (h *hardware) HostState(dev device.Device, _ device.Saved) kernel.LinkState
 func (h *hardware) Nodes(device.Device) []string { return nil }
 
 func (h *hardware) Verify(context.Context) (map[device.Key]device.Presence, error) {
-	return map[device.Key]device.Presence{}, nil
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if err := h.fault["verify"]; err != nil {
+		return nil, err
+	}
+	return maps.Clone(h.links), nil
 }
 
 // Return implements sandboxes.
@@ -208,6 +221,7 @@ type cluster struct {
 	writes  int // that changed something
 	reads   int // of claims
 	err     error
+	podsErr error // fails only the list of pods
 	hang    bool
 	latency time.Duration
 	step    func(string)
@@ -279,6 +293,10 @@ func (cl *cluster) OfNode(ctx context.Context) (claims []*resourceapi.ResourceCl
 	}
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
+	if cl.podsErr != nil {
+		return nil, nil, cl.podsErr
+	}
+
 	pods = map[types.UID]*corev1.Pod{}
 	for uid, pod := range cl.pods {
 		pods[uid] = pod.DeepCopy()
@@ -318,6 +336,11 @@ func (cl *cluster) add(claims ...*resourceapi.ResourceClaim) {
 			cl.pods[r.UID] = &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: r.Name, UID: r.UID}}
 		}
 	}
+}
+
+// edit changes the stored copy of a claim.
+func (cl *cluster) edit(c *resourceapi.ResourceClaim, change func(*resourceapi.ResourceClaim)) {
+	cl.set(func() { change(cl.claims[nameOfClaim(c)]) })
 }
 
 func (cl *cluster) remove(c *resourceapi.ResourceClaim) {
@@ -361,6 +384,30 @@ func (r *rig) start(t testing.TB) {
 		t.Fatal(err)
 	}
 	r.plugin = r.Plugin(driver)
+}
+
+// reboot restarts the agent on devices that have lost their settings.
+func (r *rig) reboot(t testing.TB) {
+	t.Helper()
+	r.boot += "+1"
+	clear(r.hw.vlan)
+	r.start(t)
+}
+
+// prepared stores a claim and prepares it.
+func (r *rig) prepared(t testing.TB, c *resourceapi.ResourceClaim) *resourceapi.ResourceClaim {
+	t.Helper()
+	r.api.add(c)
+	r.mustPrepare(t, c)
+	return c
+}
+
+// runFor starts the background work, and advances the synctest clock.
+func (r *rig) runFor(t testing.TB, d time.Duration) {
+	t.Helper()
+	go r.Run(t.Context())
+	wait(d)
+	synctest.Wait()
 }
 
 func (r *rig) open(t testing.TB) {
@@ -422,6 +469,19 @@ func addConfig(c *resourceapi.ResourceClaim, source resourceapi.AllocationConfig
 func basicClaim() *resourceapi.ResourceClaim {
 	return newClaim("c1", "p1", map[string]string{"net0": `{"vlan":1001,"podIfName":"sriov0"}`}, 0)
 }
+
+// claimInVLAN requests VFs in one VLAN.
+func claimInVLAN(name, pod string, vlan int, devices ...int) *resourceapi.ResourceClaim {
+	c := newClaim(name, pod, nil, devices...)
+	addConfig(c, fromClaim, driver, fmt.Sprintf(`{"vlan":%d}`, vlan))
+	return c
+}
+
+func resultOf(c *resourceapi.ResourceClaim, i int) *resourceapi.DeviceRequestAllocationResult {
+	return &c.Status.Allocation.Devices.Results[i]
+}
+
+var errInjected = errors.New(injected)
 
 func rawExtension(text string) *runtime.RawExtension { return &runtime.RawExtension{Raw: []byte(text)} }
 
