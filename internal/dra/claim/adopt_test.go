@@ -236,3 +236,157 @@ func TestAdoptedClaimKeepsCiliumsLogicalPool(t *testing.T) {
 		t.Errorf("got %+v, want one allocation in pool fast", rows)
 	}
 }
+
+// ciliumsClaim has VF 0 in VLAN 7 for pod p1.
+func ciliumsClaim() *resourceapi.ResourceClaim {
+	return preparedByCilium("c1", "p1", `{"Manager":"sr-iov","Dev":{"Addr":"0000:03:00.2"},"Config":{"vlan":7}}`, 0)
+}
+
+func TestWhichClaimsAreNotAdopted(t *testing.T) {
+	for name, c := range map[string]struct {
+		edit   func(*resourceapi.ResourceClaim)
+		events string // a regular expression
+	}{
+		"not allocated":              {func(c *resourceapi.ResourceClaim) { c.Status.Allocation = nil }, "^$"},
+		"not reserved":               {func(c *resourceapi.ResourceClaim) { c.Status.ReservedFor = nil }, "NotRecovered.*not reserved for any pod"},
+		"an entry of another driver": {func(c *resourceapi.ResourceClaim) { c.Status.Devices[0].Driver = "gpu.example.com" }, "^$"},
+		"an entry of another pool":   {func(c *resourceapi.ResourceClaim) { c.Status.Devices[0].Pool = "other" }, "^$"},
+		"an entry without a device": {func(c *resourceapi.ResourceClaim) {
+			c.Status.Devices[0].Data = rawExtension(`{"Manager":"sr-iov","Dev":null}`)
+		}, "NotRecovered.*data.Dev"},
+		"another node's pool": {func(c *resourceapi.ResourceClaim) {
+			resultOf(c, 0).Pool = "n2/sriov-pool"
+			c.Status.Devices[0].Pool = "n2/sriov-pool"
+		}, "NotRecovered.*does not belong to node n1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t)
+			r.api.add(ciliumsClaim())
+			r.api.edit(ciliumsClaim(), c.edit)
+
+			r.start(t)
+
+			r.clean(t)
+			assert.Regexp(t, c.events, r.api.texts())
+		})
+	}
+}
+
+func TestUnpreparedClaimOfAFinishedPodIsNotAdopted(t *testing.T) {
+	r := newRig(t)
+	c := r.prepared(t, basicClaim())
+	r.api.pods["uid-p1"].Status.Phase = corev1.PodSucceeded
+	require.NoError(t, r.unprepare(t, c))
+
+	r.start(t)
+
+	r.clean(t)
+}
+
+func TestAdoptedDeviceStaysWithItsRunningPodAndName(t *testing.T) {
+	r := newRig(t)
+	c := ciliumsClaim()
+	r.api.add(c)
+	r.api.share(c, "waiting", "p1")
+	r.api.pods["uid-p1"].Status.Phase = corev1.PodRunning
+	r.hw.pod[vfName(0)] = string(c.UID)
+
+	r.start(t)
+	r.mustPrepare(t, c)
+
+	assert.Len(t, r.rows.OfPod("uid-p1"), 1)
+	assert.Equal(t, c.Status.Devices[0].NetworkData, r.api.devices(c)[0].NetworkData)
+}
+
+func TestClaimsOfAnotherDriverNameAreAdoptedOnceItIsServed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const renamed = "net.example.com"
+		r := newRig(t)
+		c := ciliumsClaim()
+		resultOf(c, 0).Driver = renamed
+		c.Status.Devices[0].Driver = renamed
+		r.api.add(c)
+
+		r.Plugin(renamed)
+		r.runFor(t, time.Second)
+
+		assert.Len(t, r.rows.OfPod("uid-p1"), 1)
+	})
+}
+
+func TestClaimIsNotTakenForAbandoned(t *testing.T) {
+	for name, change := range map[string]func(*rig, *resourceapi.ResourceClaim){
+		"its pod is on the node": func(r *rig, c *resourceapi.ResourceClaim) { r.api.add(c) },
+		"the pods are unknown":   func(r *rig, _ *resourceapi.ResourceClaim) { r.api.podsErr = errInjected },
+		"it was never prepared":  func(_ *rig, c *resourceapi.ResourceClaim) { c.Status.Devices = nil },
+	} {
+		bubble(t, name, func(t *testing.T) {
+			t.Helper()
+			r := newRig(t)
+			c := ciliumsClaim()
+			change(r, c)
+
+			r.AdoptAbandoned(c, driver)
+			r.runFor(t, time.Second)
+
+			r.clean(t)
+		})
+	}
+}
+
+func TestAbandonedClaimThatIsPreparedMeanwhileStaysWithItsNewPod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.AdoptAbandoned(ciliumsClaim(), driver)
+		r.prepared(t, claimInVLAN("c1", "p2", 9, 0))
+
+		r.runFor(t, time.Second)
+
+		assert.Len(t, r.rows.OfPod("uid-p2"), 1)
+		assert.Equal(t, map[string]int32{vfName(0): 9}, r.hw.vlans())
+	})
+}
+
+func TestClaimThatWeftReleasesIsNotAdoptedAfterwards(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		c := r.prepared(t, basicClaim())
+		c.Status.Devices = r.api.devices(c)
+		r.api.remove(c)
+
+		r.AdoptAbandoned(c, driver)
+		require.NoError(t, r.unprepare(t, c))
+		r.runFor(t, time.Second)
+
+		r.clean(t)
+	})
+}
+
+func TestAdoptedClaimIsReleasedOnlyIfItsPodHasSurelyEnded(t *testing.T) {
+	for name, c := range map[string]struct {
+		change  func(*cluster)
+		devices int
+	}{
+		"the pod has finished": {devices: 0, change: func(api *cluster) {
+			clear(api.claims)
+			api.pods["uid-p1"].Status.Phase = corev1.PodSucceeded
+		}},
+		"the pods are unknown": {devices: 1, change: func(api *cluster) {
+			clear(api.claims)
+			api.podsErr = errInjected
+		}},
+		"the claim is still reserved for the pod": {devices: 1, change: func(api *cluster) { clear(api.pods) }},
+	} {
+		bubble(t, name, func(t *testing.T) {
+			t.Helper()
+			r := newRig(t)
+			r.api.add(ciliumsClaim())
+			r.start(t)
+
+			c.change(r.api)
+			r.runFor(t, 2*orphanGrace)
+
+			assert.Len(t, r.rows.Allocations(), c.devices)
+		})
+	}
+}
