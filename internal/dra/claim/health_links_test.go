@@ -10,7 +10,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/pci"
 )
 
 // ready returns the status and message of the first device's condition.
@@ -69,4 +74,85 @@ func TestVFThatItsPodOrClaimHasChangedIsLeftAlone(t *testing.T) {
 			t.Errorf("got %d writes and the events %q, want neither", got, p.api.texts())
 		}
 	})
+}
+
+var firstVF = device.Key{Pool: "sriov-pool", Name: vfName(0)}
+
+func TestDisabledLinkNeedsNoCarrier(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.prepared(t, newClaim("c1", "p1", map[string]string{"net0": `{"linkState":"disable"}`}, 0))
+		r.hw.links[firstVF] = device.Presence{NoCarrier: true}
+
+		r.runFor(t, 2*carrierGrace)
+
+		assert.Empty(t, r.api.texts())
+	})
+}
+
+func TestMissingLinkOfAClaimThatIsBeingReleasedIsNoFault(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		c := r.prepared(t, basicClaim())
+		r.hw.fault["free "+vfName(0)] = errInjected
+		require.Error(t, r.unprepare(t, c))
+		r.hw.links[firstVF] = device.Presence{Err: kernel.ErrNoLink}
+
+		r.runFor(t, checkInterval)
+
+		assert.NotContains(t, r.api.texts(), "DeviceUnhealthy")
+	})
+}
+
+func TestFaultOfADeletedClaimCausesNoEvent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.api.remove(r.prepared(t, basicClaim()))
+		r.hw.links[firstVF] = device.Presence{Err: kernel.ErrNoLink}
+
+		r.runFor(t, checkInterval)
+
+		assert.Empty(t, r.api.texts())
+	})
+}
+
+func TestNeitherAFailedCheckNorTheNextClaimIsARecovery(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		c := r.prepared(t, basicClaim())
+		r.hw.links[firstVF] = device.Presence{Err: kernel.ErrNoLink}
+		r.runFor(t, time.Second)
+		require.Contains(t, r.api.texts(), "DeviceUnhealthy")
+
+		r.hw.set(func() { r.hw.fault["verify"] = errInjected })
+		wait(checkInterval)
+		assert.NotContains(t, r.api.texts(), "DeviceRecovered", "while the pods cannot be checked")
+
+		require.NoError(t, r.unprepare(t, c))
+		r.prepared(t, newClaim("c2", "p2", nil, 0))
+		r.hw.set(func() {
+			clear(r.hw.fault)
+			clear(r.hw.links)
+		})
+		wait(checkInterval)
+		assert.NotContains(t, r.api.texts(), "DeviceRecovered", "for the next claim")
+	})
+}
+
+func TestRenumberedRDMADeviceOfAVFAsksForARestart(t *testing.T) {
+	for name, pfDriver := range map[string]string{"healthy": "igb", "its PF drops large frames": "mlx5_core"} {
+		bubble(t, name, func(t *testing.T) {
+			t.Helper()
+			p := newWatchedPod(t, `{"podIfName":"net1","mtu":9000}`)
+			require.Empty(t, p.api.texts())
+
+			p.kernel.ChangeFunction(pf, func(f *pci.Function) { f.Driver = pfDriver })
+			p.kernel.ExclusiveRDMA() // so that the hand-over after the driver's reload renumbers the device
+			require.NoError(t, p.kernel.Unbind(vf0))
+			require.NoError(t, p.kernel.Bind(vf0, "igbvf"))
+			wait(checkInterval)
+
+			assert.Contains(t, p.api.texts(), "restart the containers")
+		})
+	}
 }
