@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	resourceapi "k8s.io/api/resource/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/dynamic-resource-allocation/resourceslice"
@@ -274,4 +275,39 @@ func TestSubnetManagerDeviceOfAFunctionIsSkipped(t *testing.T) {
 		slices.Sort(got)
 		expect(t, "devices", []string{"mlx5_0", "rxe0"}, got)
 	}
+}
+
+func TestWhichClaimsCanBePreparedBesideAnRDMADevice(t *testing.T) {
+	share := new(types.UID("share"))
+
+	for name, c := range map[string]struct {
+		held, wanted *types.UID // nil for a whole device
+		device, want string
+	}{
+		"a share of a device that is held whole": {nil, share, hcaName, "still prepared"},
+		"the same share":                         {share, share, hcaName, "still prepared"},
+		"a VF of another card":                   {nil, nil, deviceName(0), "<nil>"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			tn := newRDMANode(t)
+			first := tn.claimOf(1, hcaName, false)
+			resultOf(first, 0).ShareID = c.held
+			second := tn.claimOf(2, c.device, false)
+			resultOf(second, 0).ShareID = c.wanted
+			tn.api.add(first, second)
+			tn.mustPrepare(t, first)
+
+			expectText(t, tn.prepare(t, second)[second.UID].Err, c.want)
+		})
+	}
+}
+
+func TestTwoRDMADevicesOfOneFunctionServeTwoPods(t *testing.T) {
+	m := equippedHost(t)
+	m.SetRDMADevices(hca(), pci.RDMAInfo{Name: "rxe0", PCI: hca().PCI, Software: true, PortState: pci.PortActive, Verbs: "uverbs1"})
+	tn := newTestNode(t, m)
+	tn.mustPrepare(t, tn.claimOf(1, hcaName, false))
+	second := tn.claimOf(2, "rdma-rxe0", false)
+
+	assert.NoError(t, tn.prepare(t, second)[second.UID].Err)
 }
