@@ -82,6 +82,17 @@ func TestPlanConfigurations(t *testing.T) {
 			addConfig(c, fromClaim, driver, `{"vlan":9}`, "net1/fast")
 			addConfig(c, fromClaim, driver, `{"vlan":9}`, "fast")
 		}, []v2alpha1.DeviceConfig{{VLAN: 7}, {VLAN: 8}}},
+		"each device has its own name": {func(c *resourceapi.ResourceClaim) {
+			addConfig(c, fromClaim, driver, `{"podIfName":"a0"}`, "net0")
+			addConfig(c, fromClaim, driver, `{"podIfName":"b0"}`, "net1")
+		}, []v2alpha1.DeviceConfig{{PodIfName: "a0"}, {PodIfName: "b0"}}},
+		"a mistake in an alternative that was not chosen": {func(c *resourceapi.ResourceClaim) {
+			resultOf(c, 0).Request = "net0/slow"
+			addConfig(c, fromClaim, driver, `{"vlan":-1}`, "net0/fast")
+		}, []v2alpha1.DeviceConfig{{}, {}}},
+		"an unknown kind of config": {func(c *resourceapi.ResourceClaim) {
+			c.Status.Allocation.Devices.Config = []resourceapi.DeviceAllocationConfiguration{{Source: fromClaim}}
+		}, []v2alpha1.DeviceConfig{{}, {}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			claim := newClaim("c1", "p1", nil, 0, 1)
@@ -140,7 +151,7 @@ func TestPlanErrors(t *testing.T) {
 		"name .":              {config(`{"podIfName":"."}`), []string{"podIfName"}},
 		"name lo":             {config(`{"podIfName":"lo"}`), []string{"podIfName"}},
 		"name eth0":           {config(`{"podIfName":"eth0"}`), []string{"podIfName"}},
-		"unknown key":         {config(`{"vlann":5}`), []string{"vlann"}},
+		"unknown key":         {config(`{"vlann":5}`), []string{"request net0", "vlann"}},
 		"not JSON":            {config(`{`), []string{"config[0] (FromClaim)"}},
 		"a class's too":       {func(c *resourceapi.ResourceClaim) { addConfig(c, fromClass, driver, `{"vlan":-1}`) }, []string{"config[0] (FromClass)"}},
 		"same pod":            {config(`{"podIfName":"sriov9"}`), []string{`podIfName "sriov9"`, "claim default/c0", "device " + vfName(2), "same pod"}},
