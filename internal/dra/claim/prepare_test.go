@@ -523,3 +523,92 @@ func FuzzReadEntry(f *testing.F) {
 
 // wait advances the synctest clock.
 func wait(d time.Duration) { time.Sleep(d) }
+
+func TestTwoPodsThatStartTogetherCanUseOneName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		net1 := map[string]string{"net0": `{"podIfName":"net1"}`}
+		first := newClaim("c1", "p1", net1, 0)
+		second := newClaim("c2", "p2", net1, 1)
+		r.api.add(first, second)
+		r.hw.step = func(string) { wait(time.Second) }
+
+		results := r.prepare(t, first, second)
+
+		assert.NoError(t, results[first.UID].Err)
+		assert.NoError(t, results[second.UID].Err)
+	})
+}
+
+func TestUnallocatedClaimIsRefused(t *testing.T) {
+	r := newRig(t)
+	c := basicClaim()
+	c.Status.Allocation = nil
+	r.api.add(c)
+
+	assert.ErrorContains(t, r.prepare(t, c)[c.UID].Err, "not allocated")
+}
+
+func TestConsumerThatIsNoPodGetsNoDeviceAndNoEvent(t *testing.T) {
+	for name, consumer := range map[string]resourceapi.ResourceClaimConsumerReference{
+		"another resource":  {Resource: "nodes", Name: "other", UID: "uid-other"},
+		"another API group": {APIGroup: "example.com", Resource: "pods", Name: "other", UID: "uid-other"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t)
+			c := basicClaim()
+			c.Status.ReservedFor[0] = consumer
+			r.api.add(c)
+
+			assert.ErrorContains(t, r.prepare(t, c)[c.UID].Err, "not reserved for any pod")
+			assert.NotContains(t, r.api.texts(), "Pod other")
+
+			resultOf(c, 0).AdminAccess = new(true)
+			r.api.add(c)
+			assert.NoError(t, r.prepare(t, c)[c.UID].Err, "adminAccess needs no pod")
+		})
+	}
+}
+
+func TestAnyChangeOfTheAllocationPreparesTheClaimAgain(t *testing.T) {
+	for name, change := range map[string]func(*resourceapi.ResourceClaim){
+		"request": func(c *resourceapi.ResourceClaim) { resultOf(c, 0).Request = "net0/slow" },
+		"pool":    func(c *resourceapi.ResourceClaim) { resultOf(c, 0).Pool = "n1/other" },
+		"share":   func(c *resourceapi.ResourceClaim) { resultOf(c, 0).ShareID = new(types.UID("share")) },
+		"count":   func(c *resourceapi.ResourceClaim) { c.Status = claimInVLAN("c1", "p1", 9, 0, 1).Status },
+		"driver": func(c *resourceapi.ResourceClaim) {
+			resultOf(c, 0).Driver = "net.example.com"
+			addConfig(c, fromClaim, "net.example.com", `{"vlan":9}`)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t)
+			r.prepared(t, claimInVLAN("c1", "p1", 5, 0))
+			again := claimInVLAN("c1", "p1", 9, 0)
+			change(again)
+			r.plugin = r.Plugin(resultOf(again, 0).Driver)
+
+			r.prepared(t, again)
+
+			assert.EqualValues(t, 9, r.hw.vlans()[vfName(0)])
+		})
+	}
+}
+
+func TestSetupEndsAtTheFirstFailure(t *testing.T) {
+	r := newRig(t)
+	c := claimInVLAN("c1", "p1", 5, 0, 1)
+	r.api.add(c)
+	r.hw.fault["setup "+vfName(0)] = errInjected
+
+	assert.ErrorIs(t, r.prepare(t, c)[c.UID].Err, errInjected)
+	assert.Equal(t, 1, r.hw.count("setup"))
+}
+
+func TestSysctlsAreAcceptedWhereTheyCannotBeChecked(t *testing.T) {
+	r := newRig(t)
+	c := newClaim("c1", "p1", map[string]string{"net0": `{"interfaceSysctlIPv4":{"arp_filter":"1"}}`}, 0)
+	r.api.add(c)
+
+	assert.NoError(t, r.prepare(t, c)[c.UID].Err)
+}
