@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/weftnet/weft/internal/eventually"
@@ -487,4 +489,42 @@ func TestStatusOfLateSetUp(t *testing.T) {
 			t.Errorf("status: %v", got)
 		}
 	})
+}
+
+func TestRebootIsRecognizedByTheKernelsBootID(t *testing.T) {
+	r := newRig(t)
+	r.prepared(t, basicClaim())
+	prepared := r.hw.vlans()
+	clear(r.hw.vlan)
+	r.boot = ""
+
+	r.start(t)
+
+	assert.Equal(t, prepared, r.hw.vlans())
+}
+
+func TestSetupIsNotRetriedOnceTheKubeletHasRepeatedIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		unfinishedAfterReboot(t, r, "setup")
+		r.mustPrepare(t, basicClaim())
+		setups := r.hw.count("setup")
+
+		r.runFor(t, lastPause)
+
+		assert.Equal(t, setups, r.hw.count("setup"))
+	})
+}
+
+func TestFailedPrepareAfterARebootKeepsTheDeviceAndBlocksOnlyItsPod(t *testing.T) {
+	r := newRig(t)
+	c := r.prepared(t, basicClaim())
+	r.hw.fault["setup "+vfName(0)] = errInjected
+	r.reboot(t)
+
+	require.Error(t, r.prepare(t, c)[c.UID].Err)
+
+	assert.Len(t, r.rows.OfPod("uid-p1"), 1)
+	assert.ErrorIs(t, r.Ready("uid-p1"), errInjected)
+	assert.NoError(t, r.Ready("uid-p2"))
 }
