@@ -6,6 +6,12 @@ package claim
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/weftnet/weft/internal/dra/device"
 )
 
 // unfinishedAfterReboot prepares a claim, and reboots with a call that fails during recovery.
@@ -56,4 +62,46 @@ func TestDeviceWhoseRollbackFailsGoesToNoOtherClaim(t *testing.T) {
 	if _, busy := errors.AsType[*BusyError](err); !busy {
 		t.Errorf("got %v, want the device to be busy", err)
 	}
+}
+
+func TestSetupIsNotRetriedDuringARelease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		unfinishedAfterReboot(t, r, "setup")
+		r.hw.fault["free "+vfName(0)] = errInjected
+		require.Error(t, r.unprepare(t, basicClaim()))
+
+		r.runFor(t, lastPause)
+
+		assert.Empty(t, r.hw.vlans())
+		assert.ErrorIs(t, r.Ready("uid-p1"), device.ErrFreed)
+	})
+}
+
+func TestUnprepareRestoresWhatAnyAttemptSinceTheRebootChanged(t *testing.T) {
+	r := newRig(t)
+	c := r.prepared(t, claimInVLAN("c1", "p1", 5, 0, 1, 2))
+	r.hw.fault["setup "+vfName(2)] = errInjected
+	r.reboot(t)
+	r.hw.fault["setup "+vfName(0)] = errInjected
+	require.Error(t, r.prepare(t, c)[c.UID].Err)
+
+	require.NoError(t, r.unprepare(t, c))
+
+	r.clean(t)
+}
+
+func TestHalfReleasedClaimDoesNotTakeItsDeviceBack(t *testing.T) {
+	r := newRig(t)
+	first := r.prepared(t, claimInVLAN("c1", "p1", 5, 0, 1))
+	r.reboot(t)
+	r.hw.fault["free "+vfName(0)] = errInjected
+	require.Error(t, r.unprepare(t, first))
+	clear(r.hw.fault)
+	r.prepared(t, claimInVLAN("c2", "p2", 9, 1))
+
+	err := r.prepare(t, first)[first.UID].Err
+
+	assert.ErrorContains(t, err, "still prepared for claim default/c2")
+	assert.Equal(t, map[string]int32{vfName(1): 9}, r.hw.vlans())
 }
