@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	resourceapi "k8s.io/api/resource/v1"
 
 	"github.com/weftnet/weft/internal/dra/handover"
@@ -127,4 +129,63 @@ func TestHalfFreedOnAFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	tn.mustPrepare(t, next)
+}
+
+func TestRetriesAfterAFullDisk(t *testing.T) {
+	if !unlogged(t) {
+		return
+	}
+
+	bubble(t, "an unrecorded rollback is finished", func(t *testing.T) {
+		t.Helper()
+		r := newRig(t)
+		c := basicClaim()
+		r.api.add(c)
+		r.hw.fault["free "+vfName(0)] = errInjected
+		var makeRoom func()
+		r.hw.step = func(step string) {
+			if step == "after setup" {
+				makeRoom = fullDisk(t)
+			}
+		}
+		err := r.prepare(t, c)[c.UID].Err
+		makeRoom()
+		require.Error(t, err)
+
+		clear(r.hw.fault)
+		r.runFor(t, lastPause)
+
+		r.clean(t)
+	})
+
+	bubble(t, "an unrecorded release ends with the next Prepare", func(t *testing.T) {
+		t.Helper()
+		r := newRig(t)
+		c := r.prepared(t, basicClaim())
+		r.hw.fault["return uid-c1"] = errInjected
+		makeRoom := fullDisk(t)
+		err := r.unprepare(t, c)
+		makeRoom()
+		require.Error(t, err)
+
+		clear(r.hw.fault)
+		r.mustPrepare(t, c)
+		r.runFor(t, lastPause)
+
+		assert.Len(t, r.rows.OfPod("uid-p1"), 1)
+		assert.NoError(t, r.Ready("uid-p1"))
+	})
+
+	t.Run("a corrupt record is salvaged by the next Unprepare", func(t *testing.T) {
+		r := newRig(t)
+		c := r.prepared(t, basicClaim())
+		r.writeRecord(t, r.readRecord(t)+corruptLine)
+		makeRoom := fullDisk(t)
+		_ = r.unprepare(t, c)
+		makeRoom()
+
+		require.NoError(t, r.unprepare(t, c))
+
+		r.clean(t)
+	})
 }
