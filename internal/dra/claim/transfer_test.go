@@ -6,7 +6,10 @@ package claim
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	resourceapi "k8s.io/api/resource/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -114,5 +117,76 @@ func TestAdoptedSharedClaim(t *testing.T) {
 		if len(r.rows.Allocations()) != 1 {
 			t.Error("the device was released, so the second pod would start without it")
 		}
+	})
+}
+
+func TestLateRequestToPassOnLeavesTheDevicesAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		c := r.prepared(t, claimInVLAN("c1", "p2", 5, 0))
+		r.api.share(c, "p2", "p3")
+		go r.Run(t.Context())
+
+		for _, to := range []types.UID{"uid-p2", "uid-p3"} {
+			r.PassOn(nameOfClaim(c), c.UID, "uid-p1", to)
+			wait(time.Second)
+
+			assert.Len(t, r.rows.OfPod("uid-p2"), 1, "to %s", to)
+			assert.Equal(t, 1, r.hw.count("setup"), "to %s", to)
+		}
+	})
+}
+
+func TestHalfReleasedClaimIsNotPassedOn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		c := r.prepared(t, claimInVLAN("c1", "p1", 5, 0, 1))
+		r.hw.fault["free "+vfName(0)] = errInjected
+		require.Error(t, r.unprepare(t, c))
+		clear(r.hw.fault)
+		r.api.share(c, "p2")
+
+		r.PassOn(nameOfClaim(c), c.UID, "uid-p1", "uid-p2")
+		r.runFor(t, lastPause)
+
+		r.clean(t)
+	})
+}
+
+func TestRequestToPassOnIsNotLostWhileAnotherRuns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		c := r.prepared(t, basicClaim())
+		r.api.share(c, "p3")
+		r.api.latency = 2 * time.Second
+		r.PassOn(nameOfClaim(c), c.UID, "uid-p1", "uid-p2")
+		r.runFor(t, time.Second)
+
+		r.PassOn(nameOfClaim(c), c.UID, "uid-p1", "uid-p3")
+		wait(lastPause)
+
+		assert.Len(t, r.rows.OfPod("uid-p3"), 1)
+	})
+}
+
+func TestTransferCarriesNoSettingFromAnEarlierBoot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.hw.vlan[vfName(0)] = 77
+		c := r.prepared(t, basicClaim())
+		r.api.share(c, "p2")
+		r.hw.fault["setup "+vfName(0)] = errInjected
+		require.Error(t, r.passOn(t.Context(), c.UID, "uid-p1", "uid-p2"))
+		r.hw.fault = map[string]error{"inspect " + vfName(0): errInjected}
+		r.reboot(t)
+
+		r.api.share(c, "p3")
+		r.PassOn(nameOfClaim(c), c.UID, "uid-p2", "uid-p3")
+		r.runFor(t, 0)
+		r.hw.set(func() { clear(r.hw.fault) })
+		wait(lastPause)
+		require.NoError(t, r.unprepare(t, c))
+
+		r.clean(t)
 	})
 }
