@@ -260,7 +260,7 @@ func (c *Claims) salvage(corrupt *journal.CorruptError) (in journal.Intent, phas
 	if err != nil || state.phase == none {
 		return in, nil, false
 	}
-	state.body.Kept = state.body.Kept || state.phase == ready
+	state.body.Kept = true // the lost line may be the one that ended Prepare, so a pod may have the devices
 	in = corrupt.State.Intents[len(corrupt.State.Intents)-1]
 	if in.Body, err = json.Marshal(state.body); err != nil {
 		return in, nil, false

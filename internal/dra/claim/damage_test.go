@@ -202,3 +202,38 @@ func TestUnprepareOffersTheDeviceAgainWithoutRecordOrClaim(t *testing.T) {
 
 	r.clean(t)
 }
+
+func TestRunningPodKeepsItsDeviceWhicheverLineIsCorrupt(t *testing.T) {
+	for kind, c := range map[string]struct{ device, parameters string }{
+		"VF":        {deviceName(0), addressed},
+		"VFIO":      {deviceName(0), vfioParameters},
+		"whole NIC": {"nic-eth1", linkParameters},
+	} {
+		for i, line := range []string{"intent", "attempt", "result", "end of Prepare"} {
+			bubble(t, kind+", "+line, func(t *testing.T) {
+				t.Helper()
+				tn := newTestNode(t, equippedHost(t))
+				ns := tn.kernel.AddNamespace("/run/netns/s1")
+				idle := tn.kernel.Snapshot()
+				claim := tn.claim(c.device, c.parameters)
+				tn.mustPrepare(t, claim)
+				require.NoError(t, tn.attach(t, ns))
+				running := tn.kernel.Snapshot()
+				status := tn.api.devices(claim)
+
+				lines := strings.SplitAfter(tn.readRecord(t), "\n")
+				lines[i] = corruptLine
+				tn.writeRecord(t, strings.Join(lines, ""))
+				tn.start(t)
+				tn.runFor(t, checkInterval)
+
+				assert.Equal(t, running, tn.kernel.Snapshot())
+				assert.Equal(t, status[0].NetworkData, tn.api.devices(claim)[0].NetworkData)
+				assert.NoError(t, tn.Ready("uid-p1"))
+
+				require.NoError(t, tn.unprepare(t, claim))
+				assert.Equal(t, idle, tn.kernel.Snapshot())
+			})
+		}
+	}
+}
