@@ -25,6 +25,8 @@ const (
 	debounce = 250 * time.Millisecond
 	// idleFactor is the minimum pause after a scan, as a multiple of the scan's duration.
 	idleFactor = 10
+	// maxIdle limits that pause. A longer scan was blocked, as it is while a driver creates VFs.
+	maxIdle = 3 * time.Second
 )
 
 // Config configures a Loop.
@@ -89,7 +91,8 @@ func (l *Loop[S]) Scan(ctx context.Context, scan func(S) Result, publish func([]
 		if !result.Next.IsZero() {
 			wait = min(wait, time.Until(result.Next))
 		}
-		if !l.signal.Await(ctx, wait, max(debounce, idleFactor*time.Since(start))) {
+		idle := min(idleFactor*time.Since(start), maxIdle)
+		if !l.signal.Await(ctx, wait, max(debounce, idle)) {
 			return
 		}
 	}

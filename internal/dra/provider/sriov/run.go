@@ -94,6 +94,7 @@ func (r *runner) scan(spec v2alpha1.SRIOVConfig) provider.Result {
 
 	r.provision(spec, inv, now, problems)
 	held := r.settle(spec, inv, now, problems)
+	r.withholdForUdev(inv, held)
 	r.devices = inv.devices(held)
 	return provider.Result{Devices: r.devices, Problems: problems, Next: r.due(now)}
 }
@@ -110,6 +111,9 @@ func (r *runner) due(now time.Time) (due time.Time) {
 	}
 	for _, t := range r.retries {
 		sooner(t.at)
+	}
+	for _, at := range r.udevDeadlines() {
+		sooner(at)
 	}
 	return due
 }
