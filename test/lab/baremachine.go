@@ -29,15 +29,19 @@ type BareMachine struct {
 // StartBareMachine boots a VM with Weft's agent, the plugins bridge, macvlan, host-local and tuning, further kernel
 // modules, and further programs of the host. It stops with the control plane.
 func (cp *ControlPlane) StartBareMachine(ctx context.Context, modules []string, programs ...string) (*BareMachine, error) {
+	return cp.startBareMachine(ctx, &machine{memory: 2048, modules: modules}, func(m *BareMachine) error { return m.makeDisk(ctx, programs) })
+}
+
+func (cp *ControlPlane) startBareMachine(ctx context.Context, hardware *machine, makeDisk func(*BareMachine) error) (*BareMachine, error) {
 	if cp.options.Controllers || os.Geteuid() != 0 {
 		return nil, errors.New("start VM: must run as root, without Options.Controllers")
 	}
-	n, err := cp.newNode("machine", &machine{memory: 2048, modules: modules})
+	n, err := cp.newNode("machine", hardware)
 	if err != nil {
 		return nil, err
 	}
 	m := &BareMachine{vm: n}
-	return m, n.runSteps(ctx, m.createTaps, func(ctx context.Context) error { return m.makeDisk(ctx, programs) }, n.boot, m.createBridges)
+	return m, n.runSteps(ctx, m.createTaps, func(context.Context) error { return makeDisk(m) }, n.boot, m.createBridges)
 }
 
 func (m *BareMachine) createTaps(ctx context.Context) error {

@@ -37,10 +37,9 @@ ln -s /run /var/run
 : >/dev/null
 /usr/sbin/netplan --help`
 
-// MountDebian unpacks Debian's systemd, netplan and NetworkManager, and mounts them at DebianRoot. Their daemons
-// change kernel-wide settings, so they may run only in the VM, which needs the module loop.
-func (m *BareMachine) MountDebian(ctx context.Context) error {
-	cp := m.vm.cp
+// unpackDebian returns a root directory with Debian's systemd, netplan and NetworkManager. Their daemons change
+// kernel-wide settings, so they may run only in a VM.
+func (cp *ControlPlane) unpackDebian(ctx context.Context) (string, error) {
 	configure := func(root string) error {
 		out, err := exec.CommandContext(ctx, "chroot", root, "/bin/sh", "-ec", configureDebian).CombinedOutput()
 		if err != nil {
@@ -48,7 +47,13 @@ func (m *BareMachine) MountDebian(ctx context.Context) error {
 		}
 		return nil
 	}
-	root, err := debian.Root(ctx, filepath.Join(cp.builder.Cache(), "systemd"), debianPackages(), configure, cp.options.Progress)
+	return debian.Root(ctx, filepath.Join(cp.builder.Cache(), "systemd"), debianPackages(), configure, cp.options.Progress)
+}
+
+// MountDebian mounts Debian's systemd, netplan and NetworkManager at DebianRoot. The VM needs the module loop.
+func (m *BareMachine) MountDebian(ctx context.Context) error {
+	cp := m.vm.cp
+	root, err := cp.unpackDebian(ctx)
 	if err != nil {
 		return err
 	}

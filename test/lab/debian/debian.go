@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -20,6 +21,11 @@ import (
 // Root returns a root directory, below dir, with the packages and their dependencies. On first use it unpacks
 // them and calls configure, which stands in for their scripts.
 func Root(ctx context.Context, dir string, packages []string, configure func(root string) error, progress io.Writer) (string, error) {
+	return RootFor(ctx, runtime.GOARCH, dir, packages, configure, progress)
+}
+
+// RootFor is like Root, for the architecture amd64 or arm64.
+func RootFor(ctx context.Context, arch, dir string, packages []string, configure func(root string) error, progress io.Writer) (string, error) {
 	root := filepath.Join(dir, "root")
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", err
@@ -36,7 +42,7 @@ func Root(ctx context.Context, dir string, packages []string, configure func(roo
 		return root, nil
 	}
 	fmt.Fprintln(progress, "lab: downloading", strings.Join(packages, ", "))
-	debs, err := fetch(ctx, filepath.Join(dir, "apt"), packages)
+	debs, err := fetch(ctx, arch, filepath.Join(dir, "apt"), packages)
 	if err != nil {
 		return "", err
 	}
@@ -52,7 +58,7 @@ func Root(ctx context.Context, dir string, packages []string, configure func(roo
 
 // fetch downloads the packages with all dependencies. It uses the host's apt sources but none of its
 // apt state.
-func fetch(ctx context.Context, dir string, packages []string) ([]string, error) {
+func fetch(ctx context.Context, arch, dir string, packages []string) ([]string, error) {
 	for _, d := range []string{"state/lists/partial", "cache/archives/partial"} {
 		if err := os.MkdirAll(filepath.Join(dir, d), 0o755); err != nil {
 			return nil, err
@@ -67,6 +73,7 @@ func fetch(ctx context.Context, dir string, packages []string) ([]string, error)
 		options := []string{
 			"-o", "Dir::State=" + filepath.Join(dir, "state"), "-o", "Dir::State::status=" + status,
 			"-o", "Dir::Cache=" + filepath.Join(dir, "cache"), "-o", "APT::Sandbox::User=root", "-q",
+			"-o", "APT::Architecture=" + arch, "-o", "APT::Architectures=" + arch,
 		}
 		cmd := exec.CommandContext(ctx, "apt-get", append(options, args...)...)
 		cmd.Env = append(os.Environ(), "DEBIAN_FRONTEND=noninteractive", "LC_ALL=C")

@@ -139,7 +139,7 @@ func (s Store) guest(ctx context.Context) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, "go", "build", "-mod=readonly", "-buildvcs=false", "-trimpath", "-ldflags=-s -w", "-o", out,
 		"github.com/weftnet/weft/test/lab/vm/guest")
 	cmd.Dir = filepath.Join(s.Dir, "../../../test/lab")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOWORK=off")
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOWORK=off", "GOARCH="+s.arch())
 	if text, err := cmd.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("build the VM's init: %w\n%s", err, text)
 	}

@@ -34,6 +34,9 @@ const release = "bookworm"
 // Qemu is the emulator binary. SR-IOV emulation needs version 8 or later.
 const Qemu = "qemu-system-x86_64"
 
+// qemuARM64 is the emulator of a Store with ARM64.
+const qemuARM64 = "qemu-system-aarch64"
+
 // MissingError reports a missing host dependency and how to install it.
 type MissingError struct{ What string }
 
@@ -45,6 +48,17 @@ func (e *MissingError) Error() string {
 type Store struct {
 	Dir      string    // <repository>/.cache/lab/vm
 	Progress io.Writer // receives progress messages
+	// ARM64 selects that architecture instead of amd64. It needs a Dir of its own, and supports only Served, with the
+	// kernel Current and without an IOMMU.
+	ARM64 bool
+}
+
+// arch returns the name of the VM's architecture in Go and Debian.
+func (s Store) arch() string {
+	if s.ARM64 {
+		return "arm64"
+	}
+	return "amd64"
 }
 
 // apt runs an apt tool with private package lists, leaving the host's untouched.
@@ -59,6 +73,9 @@ func (s Store) apt(ctx context.Context, program string, args ...string) (string,
 		"-o", "Dir::State=" + filepath.Join(dir, "state"), "-o", "Dir::State::status=/var/lib/dpkg/status",
 		"-o", "Dir::Cache=" + filepath.Join(dir, "cache"), "-o", "APT::Sandbox::User=root",
 		"-o", "Dir::Etc::SourceList=" + filepath.Join(dir, "sources.list"), "-o", "Dir::Etc::SourceParts=/dev/null", "-q",
+	}
+	if s.ARM64 {
+		options = append(options, "-o", "APT::Architecture=arm64", "-o", "APT::Architectures=arm64", "-o", "Dir::State::status=/dev/null")
 	}
 	cmd := exec.CommandContext(ctx, program, append(options, args...)...)
 	cmd.Dir = dir
@@ -114,6 +131,9 @@ func (s Store) Install(ctx context.Context) error {
 	if CheckQEMU(ctx) != nil {
 		missing = append(missing, "qemu-system-x86")
 	}
+	if checkEmulator(ctx, qemuARM64) != nil {
+		missing = append(missing, "qemu-system-arm")
+	}
 	if checkStatic(busybox) != nil {
 		missing = append(missing, "busybox-static")
 	}
@@ -132,17 +152,19 @@ func (s Store) Install(ctx context.Context) error {
 }
 
 // CheckQEMU returns an error unless a suitable QEMU is installed.
-func CheckQEMU(ctx context.Context) error {
-	out, err := exec.CommandContext(ctx, Qemu, "--version").Output()
+func CheckQEMU(ctx context.Context) error { return checkEmulator(ctx, Qemu) }
+
+func checkEmulator(ctx context.Context, qemu string) error {
+	out, err := exec.CommandContext(ctx, qemu, "--version").Output()
 	if err != nil {
-		return &MissingError{Qemu}
+		return &MissingError{qemu}
 	}
 	var major int
 	if _, err := fmt.Sscanf(string(out), "QEMU emulator version %d", &major); err != nil {
-		return fmt.Errorf("read the version of %s: %w", Qemu, err)
+		return fmt.Errorf("read the version of %s: %w", qemu, err)
 	}
 	if major < 8 {
-		return &MissingError{fmt.Sprintf("%s 8 or later (found version %d)", Qemu, major)}
+		return &MissingError{fmt.Sprintf("%s 8 or later (found version %d)", qemu, major)}
 	}
 	return nil
 }
@@ -216,7 +238,11 @@ func (s Store) fetch(ctx context.Context, resolve func() (string, error)) (file 
 
 // find returns the name of the newest package of a kernel.
 func (s Store) find(ctx context.Context, k Kernel) (string, error) {
-	pattern := regexp.MustCompile(`^linux-image-` + regexp.QuoteMeta(string(k)) + `[.][0-9]+(-[0-9]+|[+]deb12)-amd64-unsigned$`)
+	flavour := "amd64"
+	if s.ARM64 {
+		flavour = "arm64-16k" // as on a Raspberry Pi 5; amd64 covers pages of 4 KiB
+	}
+	pattern := regexp.MustCompile(`^linux-image-` + regexp.QuoteMeta(string(k)) + `[.][0-9]+(-[0-9]+|[+]deb12)-` + flavour + `-unsigned$`)
 	names := func() (all []string) {
 		out, err := s.apt(ctx, "apt-cache", "pkgnames", "linux-image-"+string(k)+".")
 		if err != nil {

@@ -32,6 +32,7 @@ type Options struct {
 	VFs     int      // VFs to create on each NIC at boot; at most 7
 	IOMMU   bool
 	Memory  int // in MiB; default: 1024
+	CPUs    int // default: 2
 
 	Files    map[string]string // path in the VM to host file or directory
 	Share    string            // host directory to mount at /share
@@ -39,10 +40,11 @@ type Options struct {
 	Commands [][]string        // run in sequence in /test
 	Env      []string
 
-	// The next three fields are for Store.Served.
-	Socket string   // Unix socket that QEMU connects to the VM's init
-	Taps   []string // tap device for each SR-IOV NIC, instead of connecting them to each other
-	Link   string   // tap device for an additional virtio NIC
+	// The next four fields are for Store.Served.
+	Socket  string   // Unix socket that QEMU connects to the VM's init
+	Taps    []string // tap device for each SR-IOV NIC, instead of connecting them to each other
+	Link    string   // tap device for an additional virtio NIC
+	Systemd bool     // see bootconfig.Config
 
 	Timeout time.Duration // default: 2 minutes
 	Stdin   io.Reader     // for interactive use
@@ -110,6 +112,9 @@ func (o Options) defaults() Options {
 	if o.PFs == 0 {
 		o.PFs = 1
 	}
+	if o.CPUs == 0 {
+		o.CPUs = 2
+	}
 	if o.Memory == 0 {
 		o.Memory = memory
 	}
@@ -126,7 +131,11 @@ func (o Options) defaults() Options {
 // as its root and is controlled through box.Connect. QEMU waits for a connection on o.Socket before
 // booting.
 func (s Store) Served(ctx context.Context, o Options, dir string) ([]string, error) {
-	if err := CheckQEMU(ctx); err != nil {
+	b := amd64Board()
+	if s.ARM64 {
+		b = arm64Board()
+	}
+	if err := checkEmulator(ctx, b.qemu); err != nil {
 		return nil, err
 	}
 	o = o.defaults()
@@ -138,11 +147,11 @@ func (s Store) Served(ctx context.Context, o Options, dir string) ([]string, err
 	if err := o.initrd(initrd, base); err != nil {
 		return nil, fmt.Errorf("build initramfs: %w", err)
 	}
-	qemu, err := exec.LookPath(Qemu)
+	qemu, err := exec.LookPath(b.qemu)
 	if err != nil {
 		return nil, err
 	}
-	return append([]string{qemu}, o.arguments(kernel, initrd)...), nil
+	return append([]string{qemu}, o.arguments(b, kernel, initrd)...), nil
 }
 
 // initrd writes the base image followed by the caller's files and the boot config.
@@ -167,8 +176,14 @@ func (o Options) initrd(path string, base baseImage) error {
 		a.copy(to, o.Files[to])
 	}
 	text, err := json.Marshal(bootconfig.Config{
-		Modules: base.modules, VFs: o.VFs, Share: o.Share != "", Disk: o.Disk != "", Commands: o.Commands, Serve: o.Socket != "",
-		Env: append([]string{"WEFT_VM=1", "WEFT_VM_KERNEL=" + string(o.Kernel)}, o.Env...),
+		Modules:  base.modules,
+		VFs:      o.VFs,
+		Share:    o.Share != "",
+		Disk:     o.Disk != "",
+		Commands: o.Commands,
+		Serve:    o.Socket != "",
+		Systemd:  o.Systemd,
+		Env:      append([]string{"WEFT_VM=1", "WEFT_VM_KERNEL=" + string(o.Kernel)}, o.Env...),
 	})
 	if err != nil {
 		return err
@@ -177,24 +192,49 @@ func (o Options) initrd(path string, base baseImage) error {
 	return errors.Join(a.close(), w.Flush(), file.Close())
 }
 
+// board is the emulated computer, without its NICs and disks.
+type board struct {
+	qemu string
+	args []string
+	boot string // kernel arguments
+}
+
+// amd64Board needs pci-hole64-size=0: in QEMU 10, VF registers mapped above 4 GiB do not work.
+func amd64Board() board {
+	return board{
+		qemu: Qemu,
+		args: []string{
+			"-M", "q35,sata=off,smbus=off,usb=off,hpet=off,vmport=off,i8042=off",
+			"-cpu", "qemu64,+rdrand,+ssse3,+sse4.1,+sse4.2,+popcnt", // DPDK needs SSE4.2
+			"-global", "q35-pcihost.pci-hole64-size=0",
+			"-device", "isa-debug-exit,iobase=0xf4,iosize=4",
+		},
+		boot: "console=ttyS0 no_timer_check tsc=reliable mce=off",
+	}
+}
+
+// arm64Board needs highmem=off for the same reason.
+func arm64Board() board {
+	return board{qemu: qemuARM64, args: []string{"-M", "virt,highmem=off", "-cpu", "cortex-a76"}, boot: "console=ttyAMA0"}
+}
+
 // arguments returns QEMU's arguments. Unused features are disabled to speed up the boot.
 //
-// pci-hole64-size=0 is essential: in QEMU 10, VF registers mapped above 4 GiB do not work. tb-size
-// must exceed the roughly 500 MB of translated code that a node produces, because QEMU discards all of
+// tb-size must exceed the roughly 500 MB of translated code that a node produces, because QEMU discards all of
 // it when the buffer fills.
-func (o Options) arguments(kernel, initrd string) []string {
-	args := []string{
-		"-M", "q35,sata=off,smbus=off,usb=off,hpet=off,vmport=off,i8042=off", "-cpu", "qemu64,+rdrand,+ssse3,+sse4.1,+sse4.2,+popcnt", // DPDK needs SSE4.2
-		"-accel", "tcg,thread=multi,tb-size=1024", "-smp", "2", "-m", fmt.Sprint(o.Memory),
+func (o Options) arguments(b board, kernel, initrd string) []string {
+	args := slices.Concat(b.args, []string{
+		"-accel", "tcg,thread=multi,tb-size=1024", "-smp", fmt.Sprint(o.CPUs), "-m", fmt.Sprint(o.Memory),
 		"-nodefaults", "-no-reboot", "-display", "none",
 		"-chardev", "stdio,id=console,signal=off", "-serial", "chardev:console", // pass Ctrl-C to the guest
-		"-global", "q35-pcihost.pci-hole64-size=0",
-		"-device", "isa-debug-exit,iobase=0xf4,iosize=4",
 		"-kernel", kernel, "-initrd", initrd,
-	}
-	boot := "console=ttyS0 quiet loglevel=2 mitigations=off nokaslr no_timer_check tsc=reliable cryptomgr.notests" +
-		" random.trust_cpu=on audit=0 nowatchdog mce=off pci=noaer panic=-1" +
+	})
+	boot := b.boot + " quiet loglevel=2 mitigations=off nokaslr cryptomgr.notests" +
+		" random.trust_cpu=on audit=0 nowatchdog pci=noaer panic=-1" +
 		" initcall_blacklist=jent_mod_init,load_system_certificate_list,bpf_tcp_ca_kfunc_init,init_encrypted"
+	if o.Systemd {
+		boot += " norandmaps" // QEMU would translate a shared library again for each of the many short processes
+	}
 	if o.IOMMU {
 		args = append(args, "-device", "intel-iommu")
 		boot += " intel_iommu=on"
@@ -234,7 +274,7 @@ func (o Options) boot(ctx context.Context, kernel, initrd string) (Result, error
 	limited, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
 
-	cmd := exec.CommandContext(limited, Qemu, o.arguments(kernel, initrd)...)
+	cmd := exec.CommandContext(limited, Qemu, o.arguments(amd64Board(), kernel, initrd)...)
 	cmd.Stdin = o.Stdin
 	console := &console{out: o.Stdout, raw: o.Stdin != nil}
 	cmd.Stdout = console

@@ -18,6 +18,9 @@ const Path = "/boot.json"
 // Port is the name of the virtio serial port that carries box requests.
 const Port = "weft.owner"
 
+// Server is the program that serves box requests under systemd. It is a copy of init.
+const Server = "/run/lab-server"
+
 // Config tells init how to set up the VM and what to run.
 type Config struct {
 	Modules  []string   `json:"modules"` // files, in load order
@@ -25,6 +28,7 @@ type Config struct {
 	Share    bool       `json:"share"`   // mount the caller's directory at /share
 	Disk     bool       `json:"disk"`    // mount the caller's disk at /disk
 	Serve    bool       `json:"serve"`   // use the disk as root and serve box requests on Port
+	Systemd  bool       `json:"systemd"` // with Serve: hand over to the disk's systemd, which must start Server
 	Env      []string   `json:"env"`
 	Commands [][]string `json:"commands"`
 }

@@ -2,7 +2,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Command guest is the init process of the lab VM. It mounts the standard file systems, loads modules
-// and creates VFs. Then it runs the configured commands or serves box requests, and powers off.
+// and creates VFs. Then it runs the configured commands or serves box requests, and powers off. If it hands
+// over to systemd instead, a unit starts it again to serve the requests.
 package main
 
 import (
@@ -21,6 +22,11 @@ import (
 )
 
 func main() {
+	if os.Args[0] == bootconfig.Server {
+		fmt.Println("vm: control connection closed:", serve())
+		return
+	}
+
 	// exec.Command searches this process's PATH.
 	_ = os.Setenv("PATH", path)
 	status := 1
@@ -28,6 +34,8 @@ func main() {
 	switch {
 	case err != nil:
 		fmt.Println("vm: boot failed:", err)
+	case o.Systemd:
+		fmt.Println("vm: start systemd:", execSystemd())
 	case o.Serve:
 		if err = serve(); err == nil {
 			status = 0

@@ -48,6 +48,19 @@ func switchRoot(root string) error {
 	return nil
 }
 
+// execSystemd replaces this process with systemd. It returns only an error.
+func execSystemd() error {
+	self, err := os.ReadFile("/proc/self/exe")
+	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(bootconfig.Server, self, 0o755); err != nil {
+		return err
+	}
+	const systemd = "/lib/systemd/systemd"
+	return unix.Exec(systemd, []string{systemd}, nil)
+}
+
 // serve handles box requests on the control port until it is closed.
 func serve() error {
 	names, err := filepath.Glob("/sys/class/virtio-ports/*/name")
