@@ -4,6 +4,7 @@
 package claim
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -176,7 +177,12 @@ func TestTransferCarriesNoSettingFromAnEarlierBoot(t *testing.T) {
 		c := r.prepared(t, basicClaim())
 		r.api.share(c, "p2")
 		r.hw.fault["setup "+vfName(0)] = errInjected
-		require.Error(t, r.passOn(t.Context(), c.UID, "uid-p1", "uid-p2"))
+		r.PassOn(nameOfClaim(c), c.UID, "uid-p1", "uid-p2")
+		ctx, stop := context.WithTimeout(t.Context(), firstPause/2)
+		defer stop()
+		require.NoError(t, r.Run(ctx))
+		require.Equal(t, 2, r.hw.count("setup"), "one for each pod")
+
 		r.hw.fault = map[string]error{"inspect " + vfName(0): errInjected}
 		r.reboot(t)
 

@@ -108,9 +108,11 @@ func (c *cluster) controller(interval time.Duration) *Controller {
 		Log:          slog.New(slog.NewTextHandler(&c.warnings, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	})
 
+	networks := watched.Subscribe("NADs")
+	watched.NADs.Watch(networks, nil)
 	go watched.Start(c.t.Context())
 	eventually.NoError(c.t, "the cache syncs", controller.SyncError)
-	eventually.NoError(c.t, "the NADs are listed", controller.networks.SyncError) // Start waits only briefly for them
+	eventually.NoError(c.t, "the NADs are listed", networks.SyncError) // Start waits only briefly for them
 	return controller
 }
 
