@@ -208,6 +208,7 @@ func TestRunningPodKeepsItsDeviceWhicheverLineIsCorrupt(t *testing.T) {
 		"VF":        {deviceName(0), addressed},
 		"VFIO":      {deviceName(0), vfioParameters},
 		"whole NIC": {"nic-eth1", linkParameters},
+		"dummy":     {"dummy0", linkParameters},
 	} {
 		for i, line := range []string{"intent", "attempt", "result", "end of Prepare"} {
 			bubble(t, kind+", "+line, func(t *testing.T) {
@@ -236,4 +237,20 @@ func TestRunningPodKeepsItsDeviceWhicheverLineIsCorrupt(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestDummyThatIsMissingAfterACorruptRecordStillReachesItsPod(t *testing.T) {
+	tn := newTestNode(t, newHost(t))
+	tn.mustPrepare(t, tn.claim("dummy0", linkParameters))
+	link, err := tn.kernel.Link(host(), "dummy0")
+	require.NoError(t, err)
+	require.NoError(t, tn.kernel.Remove(host(), link.Index))
+	tn.writeRecord(t, intentOf(tn.readRecord(t))+corruptLine)
+
+	tn.start(t)
+	ns := tn.kernel.AddNamespace("/run/netns/s1")
+	require.NoError(t, tn.attach(t, ns))
+
+	_, err = tn.kernel.Link(ns, "net1")
+	assert.NoError(t, err)
 }

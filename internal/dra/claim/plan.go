@@ -24,6 +24,7 @@ type claimPlan struct {
 	body    record.Claim
 	devices []device.Device // parallel to body.Devices
 	uses    []deviceUse     // parallel to body.Devices
+	touched map[int]bool    // devices that an earlier setup in this boot may have changed
 }
 
 // deviceUse is a device that is allocated to or reserved for a claim.

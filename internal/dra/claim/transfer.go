@@ -80,6 +80,7 @@ func (c *Claims) beginTransfer(ctx context.Context, rec *journal.Record, state *
 	if err := c.reset(ctx, *state); err != nil {
 		return err
 	}
+	clear(state.touched)
 	state.body.PodUIDs = []string{string(to)}
 	state.body.Kept = true
 	dropAddresses(&state.body) // a lease names its pod
