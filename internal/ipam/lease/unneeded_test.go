@@ -240,3 +240,17 @@ func TestUnneededAddressOfADeletedClaimAwaitsNoDelay(t *testing.T) {
 
 	sc.wantReason("no pod or IPAMClaim uses it")
 }
+
+// Only a picked address must be free in the other spaces of its segment.
+func TestRequestedAddressIsHandedOverAlthoughAnotherSpaceHasIt(t *testing.T) {
+	sc := newScene(t)
+	sc.a.agent.SetNetwork(Network{Name: pair.Network, Type: ipam.Type, Segment: "br1", Ranges: pair.Ranges})
+	sc.a.agent.SetNetwork(Network{Name: "ns/other", Type: ipam.Type, Space: "red", Segment: "br1", Ranges: pair.Ranges})
+	sc.mem.put(Object("red", "ns/other", onlyAddr, Holder{Node: "other"}), true)
+	sc.mem.put(WithUnneeded(keptBy("idle"), true), true)
+
+	sc.after(time.Second, sc.freeWanted)
+	s := sc.add(sc.a, sc.barePod(), asking(pair, onlyAddr))
+
+	sc.wantAddress("10.0.0.1", s)
+}
