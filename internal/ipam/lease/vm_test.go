@@ -146,6 +146,18 @@ func TestMigrationThatChangesInterfaces(t *testing.T) {
 	}
 }
 
+// A Service lists an address only on the network that the lease names for the pod.
+func TestLeaseNamesTheNetworkThatAVMHasMigratedTo(t *testing.T) {
+	sc := newScene(t)
+	source := sc.add(sc.a, sc.vmPod("vm/1"), guest(one, lan))
+
+	sc.add(sc.b, sc.vmPod("vm/1"), guest(onNetwork(one, "new", ""), lan))
+	sc.stop(source)
+
+	l := sc.lease(onlyAddr)
+	assert.Equal(t, "ns/new", l.NetworkOf(l.Spec.Holders[0]))
+}
+
 func TestStickyAddressesBelongToTheVM(t *testing.T) {
 	sc := newScene(t)
 	sc.startOperator()
