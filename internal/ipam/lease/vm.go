@@ -55,7 +55,8 @@ func (g guestAddress) suits(r *ipam.Request, from ipam.Range, renamed bool) bool
 	addr := addressOf(g.lease.Name)
 	sameNetwork := g.lease.Spec.Network == r.Network
 	requestsAnother := from.Requested.IsValid() && from.Requested != addr
-	if !r.VM || from.Outside || !from.InSubnet(addr) || requestsAnother {
+	forAnotherRange := !from.Requested.IsValid() && slices.ContainsFunc(r.Ranges, func(other ipam.Range) bool { return other.Requested == addr })
+	if !r.VM || !from.InSubnet(addr) || requestsAnother || forAnotherRange {
 		return false
 	}
 	if renamed {

@@ -112,6 +112,8 @@ func TestMigrationAfterRenumberingIsReported(t *testing.T) {
 
 func TestMigrationThatChangesInterfaces(t *testing.T) {
 	onLAN := func(r ipam.Request) interfaces { return interfaces{guest(r, lan)} }
+	belowRange := outside(request("10.0.0.5-10.0.0.9/24"), onlyAddr)
+	twoSubnets := request("10.1.0.1-10.1.255.254/16", "10.0.0.1-10.0.0.1/24")
 
 	for name, tt := range map[string]struct {
 		source, target interfaces
@@ -129,6 +131,9 @@ func TestMigrationThatChangesInterfaces(t *testing.T) {
 		"requests its address": {onLAN(sticky(one)), onLAN(asking(pair, onlyAddr)), []int{0}},
 		"requests another":     {onLAN(one), onLAN(asking(pair, onlyAddr.Next())), []int{fresh}},
 		"the pod's own link":   {interfaces{sparse, guest(sparse, lan)}, interfaces{sparse, guest(sparse, lan)}, []int{fresh, 1}},
+
+		"requests one below the range":    {onLAN(belowRange), onLAN(belowRange), []int{0, 1}},
+		"requests one of a removed range": {onLAN(sticky(twoSubnets)), onLAN(sticky(outside(sparse, onlyAddr))), []int{0, 1}},
 
 		"ordinal one removed":    {interfaces{guest(sparse, "net1"), guest(sparse, lan)}, onLAN(sparse), []int{1}},
 		"ordinal on another NAD": {interfaces{guest(sparse, "net1")}, onLAN(onNetwork(sparse, "new", "")), []int{fresh}},
