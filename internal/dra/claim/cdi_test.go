@@ -100,3 +100,15 @@ func TestUnprepareDuringTheStatusWriteLeavesNoCDISpec(t *testing.T) {
 		tn.expectClean(t)
 	})
 }
+
+// Without the nodes, a container would start and lack its device.
+func TestCDISpecKeepsTheNodesOfAMissingVF(t *testing.T) {
+	tn := newTestNode(t, equippedHost(t))
+	c := tn.claim(deviceName(0), `{"driver":"vfio-pci"}`)
+	tn.mustPrepare(t, c)
+	require.NoError(t, tn.kernel.SetNumVFs(pf, 0))
+
+	require.NoError(t, tn.RefreshCDI(tn.rows.OfClaim(c.UID)))
+
+	assert.Equal(t, []string{"/dev/vfio/vfio", "/dev/vfio/7"}, tn.nodesOf(t, c))
+}
