@@ -26,8 +26,13 @@ func (r *Result) Values(i int) []Value {
 		queues = strconv.Itoa(int(e.QueueCount))
 	}
 	texts := [NumFields]string{
-		Name: e.Name, MAC: e.MAC, PodInterfaceName: e.PodInterfaceName, InterfaceName: e.InterfaceName,
-		InfoSource: e.InfoSource, QueueCount: queues, LinkState: e.LinkState,
+		Name:             e.Name,
+		MAC:              e.MAC,
+		PodInterfaceName: e.PodInterfaceName,
+		InterfaceName:    e.InterfaceName,
+		InfoSource:       e.InfoSource,
+		QueueCount:       queues,
+		LinkState:        e.LinkState,
 	}
 	var values []Value
 	for f := range NumFields {

@@ -16,8 +16,11 @@ func Merge(in Input) Result {
 		return keepPrevious(in.Previous)
 	}
 	m := &merger{
-		Input: in, primary: -1, names: nameIndex{},
-		defaultTable: precedence(in.Policy, false), masqueradeTable: precedence(in.Policy, true),
+		Input:           in,
+		primary:         -1,
+		names:           nameIndex{},
+		defaultTable:    precedence(in.Policy, false),
+		masqueradeTable: precedence(in.Policy, true),
 	}
 	m.index()
 	m.subnets = m.masqueradeSubnets()
@@ -121,7 +124,10 @@ func (n nameIndex) get(name string) *nameInfo {
 func (m *merger) newEntry(kind Kind, name string) entry {
 	n := m.names.get(name)
 	return entry{
-		kind: kind, name: name, spec: n.spec, before: n.before,
+		kind:       kind,
+		name:       name,
+		spec:       n.spec,
+		before:     n.before,
 		masquerade: n.spec >= 0 && m.Interfaces[n.spec].Masquerade != nil,
 	}
 }

@@ -27,7 +27,10 @@ func preparedByCilium(name, pod, data string, dev int) *resourceapi.ResourceClai
 	c := newClaim(name, pod, nil, dev)
 	c.Status.Allocation.Devices.Results[0].Pool = "sriov-pool"
 	c.Status.Devices = []resourceapi.AllocatedDeviceStatus{{
-		Driver: driver, Pool: "sriov-pool", Device: vfName(dev), Data: rawExtension(data),
+		Driver:      driver,
+		Pool:        "sriov-pool",
+		Device:      vfName(dev),
+		Data:        rawExtension(data),
 		NetworkData: &resourceapi.NetworkDeviceData{InterfaceName: "sriov0"},
 	}}
 	return c

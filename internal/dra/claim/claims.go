@@ -144,8 +144,13 @@ func New(cfg Config) (*Claims, error) {
 		return nil, fmt.Errorf("open claim records: %w", err)
 	}
 	c := &Claims{
-		cfg: cfg, records: records, local: newRetryQueue(), remote: newRetryQueue(), synced: map[string]bool{}, orphans: map[types.UID]time.Time{},
-		health: health{next: make(chan struct{})},
+		cfg:     cfg,
+		records: records,
+		local:   newRetryQueue(),
+		remote:  newRetryQueue(),
+		synced:  map[string]bool{},
+		orphans: map[types.UID]time.Time{},
+		health:  health{next: make(chan struct{})},
 	}
 	records.Salvaging(c.salvage)
 	c.reservations = newReservations(c.podName)
@@ -287,8 +292,11 @@ func (c *Claims) salvage(corrupt *journal.CorruptError) (in journal.Intent, phas
 // event emits an event on a claim.
 func (c *Claims) event(name types.NamespacedName, uid types.UID, typ, reason, message string) {
 	c.cfg.Events.Event(corev1.ObjectReference{
-		APIVersion: resourceapi.SchemeGroupVersion.String(), Kind: "ResourceClaim",
-		Namespace: name.Namespace, Name: name.Name, UID: uid,
+		APIVersion: resourceapi.SchemeGroupVersion.String(),
+		Kind:       "ResourceClaim",
+		Namespace:  name.Namespace,
+		Name:       name.Name,
+		UID:        uid,
 	}, typ, reason, message)
 }
 

@@ -231,7 +231,11 @@ func (p *Plugin) WatchHealthStatus(ctx context.Context, reports chan<- kubeletpl
 			}
 			if d.row.Driver == p.driver {
 				report.Devices = append(report.Devices, kubeletplugin.DeviceHealth{
-					PoolName: d.row.Slice, DeviceName: d.row.DeviceName, Health: status, Message: d.fault, HealthCheckTimeout: healthTimeout,
+					PoolName:           d.row.Slice,
+					DeviceName:         d.row.DeviceName,
+					Health:             status,
+					Message:            d.fault,
+					HealthCheckTimeout: healthTimeout,
 				})
 			}
 		}

@@ -49,8 +49,13 @@ type modelNode struct {
 func newModelNode(t *testing.T) *modelNode {
 	t.Helper()
 	n := &modelNode{
-		t: t, dir: stateDir(t), kernel: kerneltest.NewHost(), api: newCluster(),
-		prepared: map[types.UID]bool{}, sandboxes: map[int]string{}, attached: map[int]bool{},
+		t:         t,
+		dir:       stateDir(t),
+		kernel:    kerneltest.NewHost(),
+		api:       newCluster(),
+		prepared:  map[types.UID]bool{},
+		sandboxes: map[int]string{},
+		attached:  map[int]bool{},
 	}
 
 	n.kernel.AddPF(nodePF, "ens1f0", vfs)
@@ -95,15 +100,27 @@ func (n *modelNode) start() {
 	}
 	n.managers = map[device.ManagerType]device.Manager{device.SRIOV: sriov.New(sriov.Config{Kernel: n.kernel, Log: log})}
 	n.handover, err = handover.New(handover.Config{
-		StateDir: n.dir, Managers: n.managers, Store: n.rows, Kernel: n.kernel, Log: log,
+		StateDir: n.dir,
+		Managers: n.managers,
+		Store:    n.rows,
+		Kernel:   n.kernel,
+		Log:      log,
 	})
 	if err != nil {
 		n.t.Fatal(err)
 	}
 	n.claims, err = New(Config{
-		Pools: plainPools{},
-		Node:  node, Driver: driver, StateDir: n.dir, Boot: "boot", Managers: n.managers,
-		Store: n.rows, API: n.api, Events: n.api, Handover: n.handover, Log: log,
+		Pools:    plainPools{},
+		Node:     node,
+		Driver:   driver,
+		StateDir: n.dir,
+		Boot:     "boot",
+		Managers: n.managers,
+		Store:    n.rows,
+		API:      n.api,
+		Events:   n.api,
+		Handover: n.handover,
+		Log:      log,
 	})
 	if err != nil {
 		n.t.Fatal(err)

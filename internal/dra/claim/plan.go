@@ -192,7 +192,12 @@ func planDevice(claim *resourceapi.ResourceClaim, r resourceapi.DeviceRequestAll
 	problem := func(field, value, reason string, err error) error {
 		return &Error{
 			Claim:   types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name},
-			Request: r.Request, Device: r.Device, Field: field, Value: value, Reason: reason, Err: err,
+			Request: r.Request,
+			Device:  r.Device,
+			Field:   field,
+			Value:   value,
+			Reason:  reason,
+			Err:     err,
 		}
 	}
 
@@ -317,7 +322,10 @@ func checkGroup(mine deviceUse, request string, dev device.Device, in planInput)
 		if other, ok := in.device(u.device); ok {
 			if its, _ := groupOf(other); its == group {
 				return &Error{
-					Claim: mine.claim, Request: request, Device: mine.device, Field: group,
+					Claim:   mine.claim,
+					Request: request,
+					Device:  mine.device,
+					Field:   group,
 					Reason: "device " + u.device + " of the same IOMMU group is prepared for claim " + u.claim.String() +
 						"; VFIO gives a whole group to one pod, so that claim must be unprepared first",
 				}

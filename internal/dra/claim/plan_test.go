@@ -26,7 +26,9 @@ const (
 
 func viewOf(uses ...deviceUse) planInput {
 	return planInput{
-		node: node, driver: driver, uses: uses,
+		node:   node,
+		driver: driver,
+		uses:   uses,
 		device: func(name string) (device.Device, bool) {
 			for i := range vfs {
 				d := vf(i)

@@ -66,7 +66,11 @@ func (c *Claims) eventWithPods(claim *resourceapi.ResourceClaim, typ, reason, me
 	for _, pod := range claim.Status.ReservedFor {
 		if pod.APIGroup == "" && pod.Resource == "pods" {
 			c.cfg.Events.Event(corev1.ObjectReference{
-				APIVersion: "v1", Kind: "Pod", Namespace: claim.Namespace, Name: pod.Name, UID: pod.UID,
+				APIVersion: "v1",
+				Kind:       "Pod",
+				Namespace:  claim.Namespace,
+				Name:       pod.Name,
+				UID:        pod.UID,
 			}, typ, reason, message)
 		}
 	}

@@ -107,7 +107,9 @@ func TestPrepareAsSpecified(t *testing.T) {
 	data := devices[1].Data
 	got.Data = nil
 	assert.Empty(t, cmp.Diff(resourceapi.AllocatedDeviceStatus{
-		Driver: driver, Pool: "n1/sriov-pool", Device: vfName(0),
+		Driver:      driver,
+		Pool:        "n1/sriov-pool",
+		Device:      vfName(0),
 		Conditions:  []metav1.Condition{{Type: "Ready", Status: "True", Reason: "Ready", Message: "Device is ready", ObservedGeneration: 1}},
 		NetworkData: &resourceapi.NetworkDeviceData{InterfaceName: "sriov0", HardwareAddress: "02:00:00:00:00:00"},
 	}, got, cmpopts.IgnoreTypes(metav1.Time{})))

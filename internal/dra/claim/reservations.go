@@ -48,8 +48,14 @@ func (r *reservations) plan(claim *resourceapi.ResourceClaim, in planInput, rows
 	pod, _ := consumer(claim) // plan reports it
 	for _, row := range rows() {
 		u := deviceUse{
-			claim: row.Claim, uid: row.ClaimUID, pod: row.PodUID, device: row.DeviceName, share: row.ShareID, explicit: row.Config.PodIfName != "",
-			manager: row.Manager, function: device.FunctionOf(row.PreparedDevice),
+			claim:    row.Claim,
+			uid:      row.ClaimUID,
+			pod:      row.PodUID,
+			device:   row.DeviceName,
+			share:    row.ShareID,
+			explicit: row.Config.PodIfName != "",
+			manager:  row.Manager,
+			function: device.FunctionOf(row.PreparedDevice),
 		}
 		if row.PodUID == pod { // names can only collide within one pod
 			u.ifName = r.name(row.Manager, row.PreparedDevice, row.Config, row.Saved)

@@ -72,8 +72,15 @@ func vfName(i int) string { return fmt.Sprintf("0000-03-00-%d", i+2) }
 
 func vf(i int) devicetest.Device {
 	return devicetest.Device{
-		ID: vfName(i), Kind: device.SRIOV, Addr: fmt.Sprintf("0000:03:00.%d", i+2), Driver: "mlx5_core", Vendor: "0x15b3",
-		DeviceID: "0x101e", PFName: "ens1f0", VFID: i, KernelIfaceName: fmt.Sprintf("ens1f0v%d", i),
+		ID:              vfName(i),
+		Kind:            device.SRIOV,
+		Addr:            fmt.Sprintf("0000:03:00.%d", i+2),
+		Driver:          "mlx5_core",
+		Vendor:          "0x15b3",
+		DeviceID:        "0x101e",
+		PFName:          "ens1f0",
+		VFID:            i,
+		KernelIfaceName: fmt.Sprintf("ens1f0v%d", i),
 	}
 }
 
@@ -423,10 +430,17 @@ func (r *rig) open(t testing.TB) {
 	}
 	r.rows.OnDevices(device.SRIOV)(found)
 	r.Claims, err = New(Config{
-		Pools: plainPools{},
-		Node:  node, Driver: driver, StateDir: r.dir, Boot: r.boot,
+		Pools:    plainPools{},
+		Node:     node,
+		Driver:   driver,
+		StateDir: r.dir,
+		Boot:     r.boot,
 		Managers: map[device.ManagerType]device.Manager{device.SRIOV: r.hw},
-		Store:    r.rows, API: r.api, Events: r.api, Handover: r.hw, Log: log,
+		Store:    r.rows,
+		API:      r.api,
+		Events:   r.api,
+		Handover: r.hw,
+		Log:      log,
 	})
 	if err != nil {
 		t.Fatal(err)

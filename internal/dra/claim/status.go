@@ -60,10 +60,16 @@ func entry(driver string, d record.Device, prepared record.Prepared, generation 
 		return resourceapi.AllocatedDeviceStatus{}, fmt.Errorf("device %s: status data is %d bytes, the limit is %d", d.Name, len(data), maxData)
 	}
 	e := resourceapi.AllocatedDeviceStatus{
-		Driver: driver, Pool: d.Slice, Device: d.Name,
+		Driver: driver,
+		Pool:   d.Slice,
+		Device: d.Name,
 		Conditions: []metav1.Condition{{
-			Type: conditionReady, Status: metav1.ConditionTrue, Reason: conditionReady, Message: messageReady,
-			ObservedGeneration: generation, LastTransitionTime: metav1.NewTime(time.Now()),
+			Type:               conditionReady,
+			Status:             metav1.ConditionTrue,
+			Reason:             conditionReady,
+			Message:            messageReady,
+			ObservedGeneration: generation,
+			LastTransitionTime: metav1.NewTime(time.Now()),
 		}},
 		Data: &runtime.RawExtension{Raw: data},
 	}
@@ -178,7 +184,11 @@ func readEntry(e resourceapi.AllocatedDeviceStatus) (record.Device, error) {
 		return fail("data.Config", err)
 	}
 	return record.Device{
-		Manager: strings.ToLower(stored.Manager), Dev: stored.Dev, Config: config,
-		Saved: stored.Saved, Addressing: stored.Addressing, Pool: stored.LogicalPool,
+		Manager:    strings.ToLower(stored.Manager),
+		Dev:        stored.Dev,
+		Config:     config,
+		Saved:      stored.Saved,
+		Addressing: stored.Addressing,
+		Pool:       stored.LogicalPool,
 	}, nil
 }

@@ -18,8 +18,13 @@ import (
 
 func sample() *Lease {
 	l := Object("blue", "default/data", netip.MustParseAddr("fd00::a2b"), Holder{
-		Node: "node-a", Journal: "journal-id", Record: "attachments/c1-eth0", Token: "token", Container: "c1",
-		Pod: Reference{Namespace: "default", Name: "launcher", UID: "pod-uid"}, Interface: "net1",
+		Node:      "node-a",
+		Journal:   "journal-id",
+		Record:    "attachments/c1-eth0",
+		Token:     "token",
+		Container: "c1",
+		Pod:       Reference{Namespace: "default", Name: "launcher", UID: "pod-uid"},
+		Interface: "net1",
 	})
 	l.Spec.Claim = &Reference{Namespace: "default", Name: "vm.data", UID: "claim-uid"}
 	return l

@@ -33,8 +33,11 @@ func pools(nads []*cache.NAD, leases []*lease.Lease) []metrics.Pool {
 		for _, c := range configs(nad) {
 			for _, r := range c.Pools() {
 				p := metrics.Pool{
-					Network: nad.Namespace + "/" + nad.Name, Space: c.Space, Range: r.Subnet.String(),
-					Size: r.Usable.Size(), Used: count(leased[c.Space], r.Usable),
+					Network: nad.Namespace + "/" + nad.Name,
+					Space:   c.Space,
+					Range:   r.Subnet.String(),
+					Size:    r.Usable.Size(),
+					Used:    count(leased[c.Space], r.Usable),
 				}
 				seen[r.Subnet]++
 				if seen[r.Subnet] > 1 { // labels must be unique
