@@ -152,7 +152,8 @@ func generate(t *testing.T, r *rand.Rand) *vm {
 
 	names := []string{"default", "red", "green", "blue", "grey"}
 	for i, pick := range r.Perm(len(names))[:1+r.IntN(len(names))] {
-		name, primary := names[pick], pick == 0
+		name := names[pick]
+		primary := pick == 0
 		spec := v.network(name)
 		if primary && oneIn(2) {
 			spec.Bridge, spec.Masquerade = nil, &v1.InterfaceMasquerade{}
@@ -160,7 +161,8 @@ func generate(t *testing.T, r *rand.Rand) *vm {
 		if oneIn(2) {
 			previous := vmistatus.Interface{Name: name, PodInterfaceName: "eth0", IP: "203.0.113.9", IPs: []string{"203.0.113.9"}}
 			if !primary {
-				previous.PodInterfaceName, previous.InfoSource = vmistatus.HashedName(name), "multus-status"
+				previous.PodInterfaceName = vmistatus.HashedName(name)
+				previous.InfoSource = "multus-status"
 			}
 			v.vmi.Status.Interfaces = append(v.vmi.Status.Interfaces, previous)
 		}

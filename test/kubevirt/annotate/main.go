@@ -33,7 +33,8 @@ func run() error {
 	if err := json.NewDecoder(os.Stdin).Decode(&in); err != nil {
 		return err
 	}
-	generator, out := annotations.NewGenerator(defaultConfig{}), json.NewEncoder(os.Stdout)
+	generator := annotations.NewGenerator(defaultConfig{})
+	out := json.NewEncoder(os.Stdout)
 	if in.Pod != nil {
 		return out.Encode(generator.GenerateFromActivePod(&in.VMI, in.Pod))
 	}
