@@ -4,10 +4,8 @@
 package install
 
 import (
-	"strings"
 	"testing"
 
-	gocmp "github.com/google/go-cmp/cmp"
 	"github.com/stretchr/testify/assert"
 )
 
@@ -24,19 +22,11 @@ func TestIPAMValues(t *testing.T) {
 	assert.Equal(t, "lowest", s["WEFT_IPAM_ORDER"])
 	assert.Equal(t, "true", s["WEFT_IPAM_PROBE"])
 	assert.Equal(t, "true", s["WEFT_IPAM_TAKE_OVER_WHEREABOUTS"])
-	if config := agentConfig(t, all); config["ipam"] != nil {
-		t.Errorf("an older agent would reject %v", config)
-	}
+	assert.Nil(t, agentConfig(t, all)["ipam"], "an older agent would reject the key")
 	command := at(t, all["Deployment kube-system/weft-operator"], "spec", "template", "spec", "containers", "operator", "command")
-	if d := gocmp.Diff([]any{"/weft-operator", "--enable-ipam", "--webhook"}, command); d != "" {
-		t.Error(d)
-	}
+	assert.Equal(t, []any{"/weft-operator", "--enable-ipam", "--webhook"}, command)
 	for _, key := range []string{leaseCRDKey, claimCRDKey} {
-		if at(t, all[key], "metadata", "annotations", keepAnnotation) != "keep" {
-			t.Errorf("Helm would delete %s", key)
-		}
+		assert.Equal(t, "keep", at(t, all[key], "metadata", "annotations", keepAnnotation), "Helm would delete %s", key)
 	}
-	if got := refused(t, defaultCluster, set{"ipam.takeOverWhereabouts": true}); !strings.Contains(got, "needs ipam.enabled") {
-		t.Error(got)
-	}
+	assert.Contains(t, refused(t, defaultCluster, set{"ipam.takeOverWhereabouts": true}), "needs ipam.enabled")
 }

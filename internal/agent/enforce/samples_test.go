@@ -7,6 +7,9 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
 	"github.com/weftnet/weft/internal/facts"
 )
 
@@ -14,7 +17,8 @@ import (
 func TestLedgerOfEarlierVersionOpens(t *testing.T) {
 	got := LedgerIn("testdata/18436ae3").entries()
 	pod := facts.PodRef{Namespace: "default", Name: "p", UID: "uid-p"}
-	if len(got) != 1 || got[0].Pod != pod || got[0].Netns.ID != 4026532172 || filepath.Base(got[0].Netns.Path) != "netns" {
-		t.Errorf("got %+v, want %s with its network namespace", got, pod)
-	}
+	require.Len(t, got, 1)
+	assert.Equal(t, pod, got[0].Pod)
+	assert.EqualValues(t, 4026532172, got[0].Netns.ID)
+	assert.Equal(t, "netns", filepath.Base(got[0].Netns.Path))
 }

@@ -8,6 +8,9 @@ import (
 	"os"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
 	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/host/filter"
@@ -23,24 +26,18 @@ func TestRulesAreWrittenOnlyIfTheyDiffer(t *testing.T) {
 		t.Helper()
 		peers := filter.Ranges{filter.RangeOf(netip.MustParsePrefix(peer))}
 		before, _ := ns.FilterGeneration()
-		if err := written.write(s, []filter.Link{{Name: "net1", Sides: [2]filter.Side{{Isolated: true, Allow: []filter.Allow{{Peers: peers}}}}}}, round); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, written.write(s, []filter.Link{{Name: "net1", Sides: [2]filter.Side{{Isolated: true, Allow: []filter.Allow{{Peers: peers}}}}}}, round))
 		after, _ := ns.FilterGeneration()
 		return after != before
 	}
-	if !writes("10.0.0.1/32", 0) || writes("10.0.0.1/32", 0) || writes("10.0.0.1/32", 1) || !writes("10.0.0.2/32", 1) {
-		t.Error("want a write for the first rules and for another peer, and none for the same")
-	}
-	if _, err := ns.SetFilters(nil); err != nil {
-		t.Fatal(err)
-	}
-	if !writes("10.0.0.2/32", 2) {
-		t.Error("want the rules back in the round after the pod has removed them")
-	}
+	assert.True(t, writes("10.0.0.1/32", 0), "the first rules")
+	assert.False(t, writes("10.0.0.1/32", 0), "the same rules")
+	assert.False(t, writes("10.0.0.1/32", 1), "the same rules in the next round")
+	assert.True(t, writes("10.0.0.2/32", 1), "another peer")
+	_, err := ns.SetFilters(nil)
+	require.NoError(t, err)
+	assert.True(t, writes("10.0.0.2/32", 2), "want the rules back in the round after the pod has removed them")
 
 	s.Body.NetnsID = "4:1"
-	if err := written.write(s, []filter.Link{{Name: "net2"}}, 2); err == nil {
-		t.Error("want an error for a path that another namespace has taken")
-	}
+	assert.Error(t, written.write(s, []filter.Link{{Name: "net2"}}, 2), "want an error for a path that another namespace has taken")
 }

@@ -71,22 +71,18 @@ func TestSetStatus(t *testing.T) {
 	f, c := following(t, server)
 	set(t, server, f, c, accepted("True", "Valid", ""))
 	first := conditions(t, server)
-	if len(first) != 1 || first[0].Reason != "Valid" || first[0].LastTransitionTime.IsZero() {
-		t.Fatalf("conditions: %+v", first)
-	}
+	require.Len(t, first, 1)
+	require.Equal(t, "Valid", first[0].Reason)
+	require.False(t, first[0].LastTransitionTime.IsZero(), "conditions: %+v", first)
 	set(t, server, f, c, accepted("True", "Valid", ""))
-	if n := server.Count("patch", resource); n != 1 {
-		t.Errorf("%d patches for the same status", n)
-	}
+	assert.Equal(t, 1, server.Count("patch", resource), "patches for the same status")
 	set(t, server, f, c, accepted("False", "Invalid", "spec.pools[0].name: …"))
 	set(t, server, f, c, accepted("False", "Invalid", "spec.pools[1].name: …"))
 	set(t, server, f, c, accepted("True", "Valid", "again"))
 	want := []string{
 		"Warning Invalid n1: spec.pools[0].name: …", "Warning Invalid n1: spec.pools[1].name: …", "Normal Valid n1: again",
 	}
-	if d := cmp.Diff(want, reasons(server)); d != "" {
-		t.Errorf("events (-want +got):\n%s", d)
-	}
+	assert.Equal(t, want, reasons(server), "events")
 	for _, r := range server.Requests() {
 		if r.Verb == "patch" {
 			assert.Equal(t, "status", r.Subresource)
@@ -109,17 +105,13 @@ status:
 	f := start(t, server)
 	f.next("n1 of generation 1 has 3")
 	c, _ := f.Current()
-	if err := f.SetStatus(t.Context(), c, accepted("True", "Valid", "changed")); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, f.SetStatus(t.Context(), c, accepted("True", "Valid", "changed")))
 	got := conditions(t, server)
 	require.Len(t, got, 2)
 	assert.Equal(t, "changed", got[0].Message)
 	assert.Equal(t, "2026-01-02T03:04:05Z", got[0].LastTransitionTime.UTC().Format("2006-01-02T15:04:05Z"))
 	assert.Equal(t, "Theirs", got[1].Reason)
-	if events := reasons(server); events != nil {
-		t.Errorf("repeated events: %q", events)
-	}
+	assert.Nil(t, reasons(server), "repeated events")
 }
 
 // An Unknown condition emits no event, because every start has one.

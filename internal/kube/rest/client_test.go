@@ -72,33 +72,31 @@ func TestObjects(t *testing.T) {
 	assert.Contains(t, string(pod.Raw), `"nodeName":"n1"`)
 
 	nad, err := c.NAD(ctx, "default", "neta")
-	if err != nil || !strings.Contains(string(nad.Raw), `9007199254740993`) {
-		t.Errorf("NAD %+v, %v", nad, err)
-	}
-	if claim, err := c.ResourceClaim(ctx, "default", "vf"); err != nil || !strings.Contains(string(claim), `"name":"vf"`) {
-		t.Errorf("claim %+v, %v", claim, err)
-	}
-	if slices, err := c.ResourceSlices(ctx, "d", "n2"); err != nil || len(slices) != 1 || !strings.Contains(string(slices[0]), `"name":"s2"`) {
-		t.Errorf("slices %+v, %v", slices, err)
-	}
-	if all, err := c.List(ctx, rest.Pods(), ""); err != nil || len(all) != 2 || all[1].Meta.Name != "db" {
-		t.Errorf("pods %+v, %v", all, err)
-	}
-	if some, err := c.List(ctx, rest.Pods(), "other"); err != nil || len(some) != 1 {
-		t.Errorf("pods %+v, %v", some, err)
-	}
+	require.NoError(t, err)
+	assert.Contains(t, string(nad.Raw), `9007199254740993`)
+	claim, err := c.ResourceClaim(ctx, "default", "vf")
+	require.NoError(t, err)
+	assert.Contains(t, string(claim), `"name":"vf"`)
+	slices, err := c.ResourceSlices(ctx, "d", "n2")
+	require.NoError(t, err)
+	require.Len(t, slices, 1)
+	assert.Contains(t, string(slices[0]), `"name":"s2"`)
+	all, err := c.List(ctx, rest.Pods(), "")
+	require.NoError(t, err)
+	require.Len(t, all, 2)
+	assert.Equal(t, "db", all[1].Meta.Name)
+	some, err := c.List(ctx, rest.Pods(), "other")
+	require.NoError(t, err)
+	assert.Len(t, some, 1)
 
 	_, err = c.Pod(ctx, "default", "gone")
-	if !rest.NotFound(err) || err.Error() != "get pod default/gone at "+s.URL()+`: server returned 404 Not Found: pods "gone" not found` {
-		t.Errorf("error %v", err)
-	}
+	assert.True(t, rest.NotFound(err), "error %v", err)
+	assert.EqualError(t, err, "get pod default/gone at "+s.URL()+`: server returned 404 Not Found: pods "gone" not found`)
 	for _, name := range []string{"", ".", "..", "a/b", "a%2fb"} {
-		if _, err := c.Pod(ctx, "default", name); !errors.Is(err, rest.ErrName) {
-			t.Errorf("name %q gives %v", name, err)
-		}
-		if _, err := c.Pod(ctx, name, "web"); !errors.Is(err, rest.ErrName) {
-			t.Errorf("namespace %q gives %v", name, err)
-		}
+		_, err := c.Pod(ctx, "default", name)
+		assert.ErrorIs(t, err, rest.ErrName, "name %q", name)
+		_, err = c.Pod(ctx, name, "web")
+		assert.ErrorIs(t, err, rest.ErrName, "namespace %q", name)
 	}
 }
 

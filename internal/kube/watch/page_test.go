@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	clientrest "k8s.io/client-go/rest"
@@ -34,17 +36,16 @@ func TestPagesAreTrimmedAsTheyArrive(t *testing.T) {
 			<-r.Context().Done()
 			return
 		}
-		if r.URL.Path != "/api/v1/namespaces/x/pods" || q.Get("limit") != "1" || q.Get("resourceVersion") != "" || len(trimmed) != page {
-			t.Errorf("got %s after %d trimmed pods, want a page of namespace x after %d", r.URL, len(trimmed), page)
-		}
+		assert.Equal(t, "/api/v1/namespaces/x/pods", r.URL.Path)
+		assert.Equal(t, "1", q.Get("limit"))
+		assert.Empty(t, q.Get("resourceVersion"))
+		assert.Len(t, trimmed, page)
 		w.Header().Set("Content-Type", "application/json")
 		fmt.Fprintf(w, `{"kind":"PodList","apiVersion":"v1","metadata":{"resourceVersion":"5","continue":%q},"items":[{"metadata":{"name":"p%d"}}]}`, []string{"1", "2", ""}[page], page)
 	}))
 	t.Cleanup(server.Close)
 	api, err := client.New(&clientrest.Config{Host: server.URL})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	c := New(api, Config[*corev1.Pod, string]{
 		What: "pods", Kind: corev1.SchemeGroupVersion.WithKind("Pod"), Resource: "pods", Object: &corev1.Pod{}, List: &corev1.PodList{},
 		Namespace: "x", Page: 1, Trim: func(p *corev1.Pod) *string { trimmed <- struct{}{}; return new(p.Name) },

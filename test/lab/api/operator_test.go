@@ -121,9 +121,7 @@ func TestOperatorDrift(t *testing.T) {
 	w.patch(w.nodes, "n3", `{"metadata":{"labels":{"mine":"1"},"annotations":{"mine":"2"}},"spec":{"pools":[{"name":"hand"},{"name":"c"}],"draRegistrationTimeout":7}}`)
 	w.want("n3", "c c")
 	object, err := w.nodes.Get(t.Context(), "n3", metav1.GetOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	spec, _ := json.Marshal(object.Object["spec"])
 	assert.Equal(t, "1", object.GetLabels()["mine"])
 	assert.Equal(t, "2", object.GetAnnotations()["mine"])
@@ -142,9 +140,8 @@ func TestOperatorDrift(t *testing.T) {
 	w.patch(w.nodes, "n3", `{"metadata":{"labels":{"app.kubernetes.io/managed-by":null}}}`)
 	w.want("n3", "c c")
 	// A status that is written by hand, and a spec that is changed.
-	if _, err := w.configs.Patch(t.Context(), "c", types.MergePatchType, []byte(`{"status":{"nodeCount":9,"nodes":["x"]}}`), metav1.PatchOptions{}, "status"); err != nil {
-		t.Fatal(err)
-	}
+	_, err = w.configs.Patch(t.Context(), "c", types.MergePatchType, []byte(`{"status":{"nodeCount":9,"nodes":["x"]}}`), metav1.PatchOptions{}, "status")
+	require.NoError(t, err)
 	w.wantStatus("c", "1 [n3]; Accepted True Valid")
 	w.patch(w.configs, "c", `{"spec":{"spec":{"pools":[{"name":"new"}]}}}`)
 	w.want("n3", "c new")

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	admissionv1 "k8s.io/api/admissionregistration/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -134,9 +136,8 @@ func (r *webhookRig) certificate() string {
 func TestOperatorWebhook(t *testing.T) {
 	r := newWebhookRig(t)
 	// The webhook fails open.
-	if _, err := r.networks.Create(t.Context(), network("old", badNetwork), metav1.CreateOptions{}); err != nil {
-		t.Fatal(err)
-	}
+	_, err := r.networks.Create(t.Context(), network("old", badNetwork), metav1.CreateOptions{})
+	require.NoError(t, err)
 	r.operate("operator-1", "--webhook-address=:9443")
 	inTime(t, "a bad network is refused", r.refuses)
 
@@ -146,23 +147,15 @@ func TestOperatorWebhook(t *testing.T) {
 		_, err := r.networks.Patch(t.Context(), "old", types.MergePatchType, []byte(merge), metav1.PatchOptions{})
 		return err
 	}
-	if err := change(`{"metadata":{"labels":{"a":"b"},"finalizers":["lab.weft/x"]}}`); err != nil {
-		t.Error(err)
-	}
-	if err := change(`{"spec":{"config":"{"}}`); !apierrors.IsInvalid(err) {
-		t.Errorf("unexpected error: %v", err)
-	}
-	if err := r.networks.Delete(t.Context(), "old", metav1.DeleteOptions{}); err != nil {
-		t.Error(err)
-	}
-	if err := change(`{"metadata":{"finalizers":null}}`); err != nil {
-		t.Errorf("remove the finalizer: %v", err)
-	}
+	assert.NoError(t, change(`{"metadata":{"labels":{"a":"b"},"finalizers":["lab.weft/x"]}}`))
+	err = change(`{"spec":{"config":"{"}}`)
+	assert.True(t, apierrors.IsInvalid(err), "unexpected error: %v", err)
+	assert.NoError(t, r.networks.Delete(t.Context(), "old", metav1.DeleteOptions{}))
+	assert.NoError(t, change(`{"metadata":{"finalizers":null}}`), "remove the finalizer")
 
 	dry := metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}
-	if _, err := r.networks.Create(t.Context(), network("good", `{"cniVersion": "1.0.0", "type": "macvlan"}`), dry); err != nil {
-		t.Error(err)
-	}
+	_, err = r.networks.Create(t.Context(), network("good", `{"cniVersion": "1.0.0", "type": "macvlan"}`), dry)
+	assert.NoError(t, err)
 	// The CRD schema cannot detect this error.
 	same := `{pools: [{name: a, filter: {ifNames: [x]}}, {name: b, filter: {ifNames: [x]}}]}`
 	for _, c := range []struct{ resource, kind, spec, want string }{
@@ -172,8 +165,10 @@ func TestOperatorWebhook(t *testing.T) {
 		{nodeConfigs, nodeConfigKind, `{pools: [{name: a, filter: {ifNames: [x]}}]}`, ""},
 	} {
 		_, err := driverConfigs(t, c.resource).Create(t.Context(), driverConfig(t, c.kind, "webhook", c.spec), dry)
-		if (err == nil) != (c.want == "") || err != nil && (!strings.Contains(err.Error(), "admission webhook") || !strings.Contains(err.Error(), c.want)) {
-			t.Errorf("%s %s: %v, want %q", c.kind, c.spec, err, c.want)
+		assert.Equal(t, c.want == "", err == nil, "%s %s: %v", c.kind, c.spec, err)
+		if err != nil {
+			assert.ErrorContains(t, err, "admission webhook", "%s %s", c.kind, c.spec)
+			assert.ErrorContains(t, err, c.want, "%s %s", c.kind, c.spec)
 		}
 	}
 	for annotation, want := range map[string]string{"a, b": "", "a/b/c": "annotation k8s.v1.cni.cncf.io/networks[0]", `[{"name": 1}]`: "annotation k8s.v1.cni.cncf.io/networks[0].name"} {
@@ -182,8 +177,9 @@ func TestOperatorWebhook(t *testing.T) {
 			Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Image: "i"}}},
 		}
 		_, err := r.kube.CoreV1().Pods(r.namespace).Create(t.Context(), pod, dry)
-		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
-			t.Errorf("pod that asks for %s: %v, want %q", annotation, err, want)
+		assert.Equal(t, want == "", err == nil, "pod that asks for %s: %v", annotation, err)
+		if err != nil {
+			assert.ErrorContains(t, err, want, "pod that asks for %s", annotation)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"strings"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
@@ -43,9 +44,8 @@ func (r *guideRig) admitsOtherRecipes() {
 	}
 
 	patch := manual.Command(r.t, "guides/kubevirt.md", "kubectl patch kubevirt")
-	if got := r.run(patch + " " + dryRun + " -o jsonpath={.spec.configuration.migrations.network}"); got != "migration" {
-		r.t.Errorf("KubeVirt has the migration network %q, want migration", got)
-	}
+	got := r.run(patch + " " + dryRun + " -o jsonpath={.spec.configuration.migrations.network}")
+	assert.Equal(r.t, "migration", got, "KubeVirt's migration network")
 }
 
 // withNetworkData puts a block beside the userData of a manifest's last VM, in place of any networkData after it.
