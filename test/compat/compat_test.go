@@ -75,7 +75,8 @@ func missing(released, current []string) []string {
 	}
 	return slices.DeleteFunc(slices.Clone(released), func(item string) bool {
 		words := strings.Fields(item)
-		candidates, keys := slices.Collect(maps.Values(structs)), words[1:]
+		candidates := slices.Collect(maps.Values(structs))
+		keys := words[1:]
 		if words[0] == "struct" {
 			keys = words[2:]
 			if same, ok := structs[words[1]]; ok {

@@ -22,7 +22,8 @@ func TestDHCPDaemonRunsWhereTheAgentDoes(t *testing.T) {
 		"dhcpDaemon.enabled": true, "image.tag": "v9", "directories.netns": "/run/other", "agent.seLinuxType": "",
 		"agent.nodeSelector": object{"zone": "a"}, "agent.tolerations": []any{object{"key": "k", "operator": "Exists"}},
 	})
-	agent, pod := at(t, all[agentKey], "spec", "template", "spec"), at(t, all[dhcpKey], "spec", "template", "spec")
+	agent := at(t, all[agentKey], "spec", "template", "spec")
+	pod := at(t, all[dhcpKey], "spec", "template", "spec")
 	for _, field := range []string{"nodeSelector", "tolerations", "securityContext"} {
 		if d := diff(objects{"": {field: at(t, agent, field)}}, objects{"": {field: at(t, pod, field)}}); d != "" {
 			t.Errorf("(-agent +dhcp):\n%s", d)

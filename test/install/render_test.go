@@ -68,7 +68,8 @@ type set map[string]any
 func (s set) values() object {
 	all := object{}
 	for path, v := range s {
-		at, keys := all, strings.Split(path, ".")
+		at := all
+		keys := strings.Split(path, ".")
 		for _, key := range keys[:len(keys)-1] {
 			if at[key] == nil {
 				at[key] = object{}

@@ -66,7 +66,8 @@ func (e *Enforcer) Dropped() map[string][2]uint64 {
 	defer e.counting.Unlock()
 	totals := map[string][2]uint64{}
 	for _, s := range e.sandboxes() {
-		t, now := e.tableOf(s.Key), map[string][2]uint64{}
+		t := e.tableOf(s.Key)
+		now := map[string][2]uint64{}
 		filters, err := e.readFilters(s.Sandbox)
 		inherited := t.counted == nil && s.Begun.Before(e.started) // an earlier agent has counted these
 		for _, f := range filters {
@@ -77,7 +78,8 @@ func (e *Enforcer) Dropped() map[string][2]uint64 {
 			if err == nil && !inherited {
 				sum = addIncrease(sum, t.counted[f.Name], f.Dropped)
 			}
-			totals[f.Network], now[f.Name] = sum, f.Dropped
+			totals[f.Network] = sum
+			now[f.Name] = f.Dropped
 		}
 		if err == nil && len(filters) > 0 {
 			t.counted = now

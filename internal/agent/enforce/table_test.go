@@ -20,7 +20,9 @@ import (
 func TestMain(m *testing.M) { os.Exit(kerneltest.Main(m)) }
 
 func TestRulesAreWrittenOnlyIfTheyDiffer(t *testing.T) {
-	ns, s, written := kerneltest.Netns(t), &recordwatch.Sandbox{Sandbox: &record.Sandbox{}}, &table{}
+	ns := kerneltest.Netns(t)
+	s := &recordwatch.Sandbox{Sandbox: &record.Sandbox{}}
+	written := &table{}
 	s.Body.Sandbox.Netns = ns.Path()
 	writes := func(peer string, round int64) bool {
 		t.Helper()

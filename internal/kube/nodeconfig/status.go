@@ -45,13 +45,15 @@ func (f *Follower) SetStatus(ctx context.Context, of *v2alpha1.CiliumNetworkDriv
 	f.writing.Lock()
 	defer f.writing.Unlock()
 	f.mu.Lock()
-	now, noConditions := f.current, f.noConditions
+	now := f.current
+	noConditions := f.noConditions
 	f.mu.Unlock()
 	if now == nil || now.UID != of.UID {
 		return nil
 	}
 	if f.reportedUID != string(of.UID) { // a previous process emitted the events for stored conditions
-		f.reported, f.reportedUID = now.Status.Conditions, string(of.UID)
+		f.reported = now.Status.Conditions
+		f.reportedUID = string(of.UID)
 	}
 	conditions = withTransitionTimes(conditions, f.reported)
 	// The cache may not show the last write yet.

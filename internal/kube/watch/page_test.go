@@ -84,7 +84,9 @@ func TestFailedPageNeverEndsAList(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			server, c := pagedPods(t)
-			fault.Verb, fault.Skip, fault.Times = "list", 1, 1
+			fault.Verb = "list"
+			fault.Skip = 1
+			fault.Times = 1
 			server.Inject(fault)
 			c.Timing.List = time.Second
 

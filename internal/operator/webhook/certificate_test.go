@@ -48,7 +48,8 @@ func TestPair(t *testing.T) {
 
 // TestDue checks renewal after two thirds of the lifetime and after the lifetime changes.
 func TestDue(t *testing.T) {
-	now, lifetime := time.Now(), 90*time.Hour
+	now := time.Now()
+	lifetime := 90 * time.Hour
 	p := made(t, now, lifetime)
 	for after, want := range map[time.Duration]bool{0: false, 59 * time.Hour: false, 61 * time.Hour: true, 100 * time.Hour: true} {
 		if got := p.due(now.Add(after), lifetime); got != want {

@@ -130,7 +130,8 @@ func separated(ctx context.Context, api *rest.Client, name, before string, now p
 	var others []string
 	segment := now.Segment()
 	_, err := rest.Each(ctx, api, rest.Query{Resource: rest.NADs()}, func(o nadObject) {
-		other, c := o.Metadata.Namespace+"/"+o.Metadata.Name, leasedConfig(o.Spec.Config)
+		other := o.Metadata.Namespace + "/" + o.Metadata.Name
+		c := leasedConfig(o.Spec.Config)
 		if other != name && c != nil && c.Space == was.Space && overlap(c, is) && plan.NewNAD(o.Spec.Config, o.Metadata.Annotations).Segment() == segment {
 			others = append(others, other)
 		}

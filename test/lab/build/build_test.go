@@ -132,7 +132,8 @@ func TestReleaseWithoutHistory(t *testing.T) {
 }
 
 func TestPrebuiltKubernetes(t *testing.T) {
-	b, dir := Builder{Root: t.TempDir()}, t.TempDir()
+	b := Builder{Root: t.TempDir()}
+	dir := t.TempDir()
 	for _, name := range []string{"etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet", "kubectl"} {
 		if _, _, err := b.Kubernetes(t.Context(), dir); err == nil || !strings.Contains(err.Error(), "needs "+name+":") {
 			t.Errorf("got %v, want an error that names %s", err, name)

@@ -82,7 +82,8 @@ func (c *chaos) giveStickyAddressToGateway() {
 // moveSubnet renumbers a network's IPv4 range.
 func (c *chaos) moveSubnet() {
 	n := pick(c, c.networks[:2]...)
-	n.exclude, n.gateway = nil, netip.Addr{}
+	n.exclude = nil
+	n.gateway = netip.Addr{}
 	c.setSubnet(n, nextSubnet(n.Subnets[0]))
 }
 
@@ -148,7 +149,8 @@ func (c *chaos) awaitUnneeded(addresses map[netip.Addr]string) {
 // revertEdit restarts the StatefulSet during a mistake in its network, and again after the correction.
 func (c *chaos) revertEdit() {
 	n, before := c.undoable()
-	subnet, exclude := n.Subnets[0], n.exclude
+	subnet := n.Subnets[0]
+	exclude := n.exclude
 	if pick(c, false, true) {
 		c.setSubnet(n, nextSubnet(subnet))
 		c.awaitUnneeded(before)
@@ -220,9 +222,12 @@ func (c *chaos) awaitClaims(what string, ok func(audit.Claim, netip.Addr, []audi
 func (c *chaos) shareSegment() {
 	n := pick(c, c.networks[:2]...)
 	twin := *n
-	twin.Name, twin.Sticky, twin.Published = "twin", false, false
+	twin.Name = "twin"
+	twin.Sticky = false
+	twin.Published = false
 	team := &workload{kind: "Deployment", name: "team", networks: twin.Name, replicas: 2}
-	c.networks, c.workloads = append(c.networks, &twin), append(c.workloads, team)
+	c.networks = append(c.networks, &twin)
+	c.workloads = append(c.workloads, team)
 	c.note("copy %s as %s, with the workload %s", n.Name, twin.Name, team.name)
 	c.nad(twin.Name, twin.config())
 	c.applyWorkload(team)
@@ -241,7 +246,8 @@ func (c *chaos) shareSegment() {
 	c.audit()
 	c.kubectl("delete", "deployment", team.name, "--cascade=foreground")
 	c.deleteNAD(twin.Name)
-	c.networks, c.workloads = c.networks[:len(c.networks)-1], c.workloads[:len(c.workloads)-1]
+	c.networks = c.networks[:len(c.networks)-1]
+	c.workloads = c.workloads[:len(c.workloads)-1]
 }
 
 func (c *chaos) leases() dynamic.ResourceInterface {
@@ -284,7 +290,8 @@ func (c *chaos) reapplyLeaseCRD() {
 
 // restoreOlderLeases replaces the leases with those from before a rollout.
 func (c *chaos) restoreOlderLeases() {
-	ctx, leases := c.t.Context(), c.leases()
+	ctx := c.t.Context()
+	leases := c.leases()
 	backup, err := leases.List(ctx, metav1.ListOptions{})
 	c.must(err)
 	c.restart(c.workloads[0])

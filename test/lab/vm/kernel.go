@@ -105,7 +105,8 @@ func stem(path string) string {
 
 // index returns the module files by name, and the set of built-in modules.
 func index(dir string) (files map[string]string, builtin map[string]bool, err error) {
-	files, builtin = map[string]string{}, map[string]bool{}
+	files = map[string]string{}
+	builtin = map[string]bool{}
 	err = filepath.WalkDir(filepath.Join(dir, "lib/modules"), func(path string, e fs.DirEntry, err error) error {
 		switch {
 		case err != nil:

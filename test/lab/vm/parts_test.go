@@ -68,7 +68,8 @@ func TestArchive(t *testing.T) {
 	}
 	dir := t.TempDir()
 	cmd := exec.CommandContext(t.Context(), busybox, "sh", "-c", "busybox cpio -i && busybox stat -c '%A %n' a/b a/b/file && busybox readlink a/link && busybox cat a/link")
-	cmd.Dir, cmd.Stdin = dir, &out
+	cmd.Dir = dir
+	cmd.Stdin = &out
 	text, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("read the archive: %v: %s", err, text)

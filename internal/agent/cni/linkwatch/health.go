@@ -62,7 +62,8 @@ func (w *Watcher) checkHealth(i Interface, f fault, link string, next *State) {
 		delete(next.health, key)
 		return
 	case time.Since(h.emitted) >= repeatFault:
-		h.reported, h.emitted = f, time.Now()
+		h.reported = f
+		h.emitted = time.Now()
 		detail := cause.Detail{Cause: cause.HostLinkDown, Remedy: f.remedy}
 		w.opts.Emit(i.Sandbox.Pod(), i.Event(planner.ReasonLinkDown, f.text+noticed(h.since)+"; "+f.remedy, detail))
 	}

@@ -71,7 +71,8 @@ func (w *Watcher) checkLoss(ctx context.Context, i Interface, recorded recordwat
 	case recorded.Primary:
 		l.primaryLoss = ""
 	case gone:
-		loss.Interface, l.since = i, cmp.Or(l.since, time.Now())
+		loss.Interface = i
+		l.since = cmp.Or(l.since, time.Now())
 		l.loss = loss
 		w.reportLoss(&l, next)
 		next.Losses = append(next.Losses, l.loss)
@@ -92,7 +93,8 @@ func (h host) lossOf(base recordwatch.Base) Loss {
 	name := "its host link " + cmp.Or(base.Name, "with index "+strconv.Itoa(base.Index))
 	loss := Loss{Cause: name + " was deleted"}
 	if link != nil {
-		loss.Cause, loss.Unbridged = name+" is no longer a port of bridge "+base.Bridge, true
+		loss.Cause = name + " is no longer a port of bridge " + base.Bridge
+		loss.Unbridged = true
 	}
 	if base.Veth {
 		if bridge := h.byName[base.Bridge]; bridge != nil {

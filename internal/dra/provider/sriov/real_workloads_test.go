@@ -101,7 +101,8 @@ func (r realVF) settings(t *testing.T) {
 		{Trust: v2alpha1.On}: true, {SpoofCheck: v2alpha1.Off}: true, {VLAN: 5, VLANQoS: 3}: true, {MaxTxRate: 100}: true,
 		{VLAN: 5, VLANProto: v2alpha1.VLANProto8021AD}: false, {LinkState: "disable"}: false, {MinTxRate: 10, MaxTxRate: 100}: false,
 	} {
-		before, setting := read(), device.VFSettings(config, false)[0]
+		before := read()
+		setting := device.VFSettings(config, false)[0]
 		saved, err := r.Inspect(r.dev, config)
 		noError(t, err)
 		_, err = r.Setup(t.Context(), r.dev, config, saved)

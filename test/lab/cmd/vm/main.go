@@ -211,7 +211,8 @@ func (m machine) boot(ctx context.Context, number int, r round) error {
 	defer log.Close()
 	seen := &skips{out: io.MultiWriter(os.Stdout, log)}
 	o := m.options(number, r)
-	o.Share, o.Stdout = out, seen
+	o.Share = out
+	o.Stdout = seen
 	fmt.Printf("==> tests on Linux %s\n", r.name)
 	start := time.Now()
 	result, err := m.store.Run(ctx, o)
