@@ -60,7 +60,9 @@ func (inv inventory) devices(held map[pci.Addr]bool) []device.Device {
 				d.origin = inv.origins[vf.Addr]
 				if inv.links != nil {
 					// The PF comes first, so that its state changes the inventory even while the VF is in a pod.
-					if err := cmp.Or(checkPF(inv.links[pf]), checkUsable(vf, inv.links[vf.Addr])); err != nil {
+					if err := checkPF(inv.links[pf]); err != nil {
+						d.unavailable = err.Error()
+					} else if err := checkUsable(vf, inv.links[vf.Addr]); err != nil {
 						d.unavailable = err.Error()
 					}
 				}
