@@ -20,7 +20,11 @@ import (
 	"github.com/weftnet/weft/internal/host/pci"
 )
 
-var _ device.Grouped = Device{}
+var (
+	_ device.Conditional = Device{}
+	_ device.Grouped     = Device{}
+	_ device.OnFunction  = Device{}
+)
 
 // Device is a virtual function. The exported field names are the stored JSON keys.
 type Device struct {
