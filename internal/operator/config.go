@@ -47,10 +47,19 @@ type Webhook struct {
 // Defaults returns the default settings.
 func Defaults() Config {
 	return Config{
-		Namespace: "kube-system", MetricsAddress: ":9479", APIRate: 100, LeaderElection: true, Lease: 15 * time.Second, PollInterval: 30 * time.Second,
-		DeletedNodeDelay: lease.DefaultNodeGrace, StickyReleaseDelay: lease.DefaultReleaseDelay,
+		Namespace:          "kube-system",
+		MetricsAddress:     ":9479",
+		APIRate:            100,
+		LeaderElection:     true,
+		Lease:              15 * time.Second,
+		PollInterval:       30 * time.Second,
+		DeletedNodeDelay:   lease.DefaultNodeGrace,
+		StickyReleaseDelay: lease.DefaultReleaseDelay,
 		Webhook: Webhook{
-			Address: ":9443", Service: "weft-operator", Secret: "weft-operator-certificate", Configuration: "weft-operator",
+			Address:             ":9443",
+			Service:             "weft-operator",
+			Secret:              "weft-operator-certificate",
+			Configuration:       "weft-operator",
 			CertificateLifetime: 90 * 24 * time.Hour,
 		},
 	}

@@ -23,7 +23,9 @@ func parentHasAgent(t *testing.T, s set) (bool, error) {
 		t.Fatal(err)
 	}
 	parent := &chart.Chart{Metadata: &chart.Metadata{
-		APIVersion: "v2", Name: "platform", Version: "1.0.0",
+		APIVersion:   "v2",
+		Name:         "platform",
+		Version:      "1.0.0",
 		Dependencies: []*chart.Dependency{{Name: "weft", Version: weft.Metadata.Version, Condition: "weft.enabled"}},
 	}}
 	parent.AddDependency(weft)

@@ -66,7 +66,9 @@ func (n *BareNode) RemoveSandbox(ctx context.Context, s Sandbox) error {
 // Runtime returns the arguments that containerd passes for the sandbox.
 func (s Sandbox) Runtime() *libcni.RuntimeConf {
 	return &libcni.RuntimeConf{
-		ContainerID: s.ID, NetNS: s.NetNS, IfName: "eth0",
+		ContainerID: s.ID,
+		NetNS:       s.NetNS,
+		IfName:      "eth0",
 		Args: [][2]string{
 			{"IgnoreUnknown", "1"},
 			{"K8S_POD_NAMESPACE", s.Pod.Namespace},

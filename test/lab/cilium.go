@@ -70,7 +70,8 @@ func (cp *ControlPlane) StartCiliumMachine(ctx context.Context, name string, tai
 	}
 
 	n, err := cp.launchMachine(ctx, name, &machine{
-		memory: 4096, files: files,
+		memory: 4096,
+		files:  files,
 		modules: []string{
 			"xfrm_user", "nfnetlink", "sch_ingress", "cls_bpf", "tcp_diag", "udp_diag", "loop",
 			"nft_compat", "nft_chain_nat", "nft_ct", "nf_conntrack_netlink", "xt_comment", "xt_conntrack", "xt_CT", "xt_mark", "xt_nat", "xt_socket", "xt_tcpudp",

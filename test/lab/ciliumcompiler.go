@@ -64,7 +64,10 @@ func (cp *ControlPlane) startCiliumCompiler(compiler, source string) (string, er
 		return "", err
 	}
 	_, err = cp.box.Start(box.Process{
-		Name: name, Args: []string{"/bin/sh", "-c", compilerServer, jobs, compiler}, Env: environment(), Log: cp.workspace.path("log", name+".log"),
+		Name: name,
+		Args: []string{"/bin/sh", "-c", compilerServer, jobs, compiler},
+		Env:  environment(),
+		Log:  cp.workspace.path("log", name+".log"),
 	})
 	return client, err
 }

@@ -28,14 +28,28 @@ type Family struct {
 // The two families.
 var (
 	IPv4 = Family{
-		Name: "IPv4", Flag: "-4", Management: "172.31.255.1", Services: "10.96.0.0/16",
-		apiService: "10.96.0.1", dnsService: "10.96.0.10", everything: "0.0.0.0/0",
-		nodeFormat: "172.31.255.%d", subnetFormat: "10.244.%d.0/24", onLink: "/24",
+		Name:         "IPv4",
+		Flag:         "-4",
+		Management:   "172.31.255.1",
+		Services:     "10.96.0.0/16",
+		apiService:   "10.96.0.1",
+		dnsService:   "10.96.0.10",
+		everything:   "0.0.0.0/0",
+		nodeFormat:   "172.31.255.%d",
+		subnetFormat: "10.244.%d.0/24",
+		onLink:       "/24",
 	}
 	IPv6 = Family{
-		Name: "IPv6", Flag: "-6", Management: "fd00:31::1", Services: "fd00:96::/112",
-		apiService: "fd00:96::1", dnsService: "fd00:96::a", everything: "::/0",
-		nodeFormat: "fd00:31::%d", subnetFormat: "fd00:244:%d::/64", onLink: "/64 nodad",
+		Name:         "IPv6",
+		Flag:         "-6",
+		Management:   "fd00:31::1",
+		Services:     "fd00:96::/112",
+		apiService:   "fd00:96::1",
+		dnsService:   "fd00:96::a",
+		everything:   "::/0",
+		nodeFormat:   "fd00:31::%d",
+		subnetFormat: "fd00:244:%d::/64",
+		onLink:       "/64 nodad",
 	}
 )
 

@@ -62,7 +62,9 @@ func RunInMachine(t *testing.T, o MachineOptions) {
 	const log = "test.log"
 	_, subtests, _ := strings.Cut(flag.Lookup("test.run").Value.String(), "/")
 	errRun := n.box.Run(t.Context(), box.Process{
-		Name: "test", Env: append(environment(), machineVariable+"=1"), Log: path.Join(nodeLog, log),
+		Name: "test",
+		Env:  append(environment(), machineVariable+"=1"),
+		Log:  path.Join(nodeLog, log),
 		Args: []string{"/usr/bin/env", "--chdir=" + machineRepository, machineTest, "-test.v", "-test.run=^" + t.Name() + "$/" + subtests},
 	})
 	output, errLog := os.ReadFile(filepath.Join(n.Logs, log))
@@ -166,8 +168,10 @@ func joinControlPlane(ctx context.Context) (*ControlPlane, error) {
 		return nil, err
 	}
 	cp := &ControlPlane{
-		builder: build.Builder{Root: machineRepository}, workspace: &workspace{dir: nodeLab},
-		authority: &authority{pem: config.CAData}, config: config,
+		builder:   build.Builder{Root: machineRepository},
+		workspace: &workspace{dir: nodeLab},
+		authority: &authority{pem: config.CAData},
+		config:    config,
 	}
 	if cp.box, err = box.New("control-plane", os.Stderr); err != nil {
 		return nil, err

@@ -117,8 +117,10 @@ func (k *KubeVirt) start(name, account string, args ...string) error {
 		return err
 	}
 	_, err := k.cp.box.Start(box.Process{
-		Name: name, Args: slices.Concat([]string{k.Programs.Path(name), "--kubeconfig=" + config}, args),
-		Env: append(environment(), "TMPDIR="+k.cp.workspace.path("data")), Log: k.cp.workspace.log(name + ".log"),
+		Name: name,
+		Args: slices.Concat([]string{k.Programs.Path(name), "--kubeconfig=" + config}, args),
+		Env:  append(environment(), "TMPDIR="+k.cp.workspace.path("data")),
+		Log:  k.cp.workspace.log(name + ".log"),
 	})
 	return err
 }

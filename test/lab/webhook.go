@@ -26,8 +26,9 @@ func (cp *ControlPlane) Webhook(handler http.Handler) (url string, authority []b
 		return "", nil, nil, err
 	}
 	server := &http.Server{
-		Handler: handler, ReadHeaderTimeout: time.Minute,
-		TLSConfig: &tls.Config{Certificates: []tls.Certificate{certificate}, MinVersion: tls.VersionTLS13},
+		Handler:           handler,
+		ReadHeaderTimeout: time.Minute,
+		TLSConfig:         &tls.Config{Certificates: []tls.Certificate{certificate}, MinVersion: tls.VersionTLS13},
 	}
 	go server.ServeTLS(listener, "", "") // returns when the caller stops the server
 	return "https://" + listener.Addr().String(), cp.authority.pem, server.Close, nil

@@ -122,7 +122,10 @@ func (e *Enforcer) findUnrecorded(namespace string, pods []*informers.Pod, hasPo
 func (e *Enforcer) search(pod *informers.Pod) sandbox {
 	uid := cached.PlanPod(pod).RuntimeUID()
 	s := &recordwatch.Sandbox{
-		Sandbox: &record.Sandbox{Key: journal.Key("pod-" + uid), Finished: true}, PodNamespace: pod.Namespace, PodName: pod.Name, PodUID: uid,
+		Sandbox:      &record.Sandbox{Key: journal.Key("pod-" + uid), Finished: true},
+		PodNamespace: pod.Namespace,
+		PodName:      pod.Name,
+		PodUID:       uid,
 	}
 	var err error
 	s.Body, err = e.locate(uid, pod.IP)

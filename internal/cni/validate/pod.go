@@ -37,8 +37,10 @@ func Requests(pod *plan.Pod, multusNamespace string) (all []Request) {
 		elements, _, _ := selection.Parse(pod.Annotations[key]) // the planner reports errors
 		for _, e := range elements {
 			all = append(all, Request{
-				Element: e, Network: plan.NADRef{Namespace: cmp.Or(e.Namespace, namespace), Name: e.Name},
-				Field: fmt.Sprintf("annotation %s[%d]", key, e.Index), Primary: key == plan.DefaultNetworkAnnotation,
+				Element: e,
+				Network: plan.NADRef{Namespace: cmp.Or(e.Namespace, namespace), Name: e.Name},
+				Field:   fmt.Sprintf("annotation %s[%d]", key, e.Index),
+				Primary: key == plan.DefaultNetworkAnnotation,
 			})
 		}
 	}

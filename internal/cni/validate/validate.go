@@ -58,7 +58,9 @@ func Network(ref plan.NADRef, nad plan.NAD, node Node) []rule.Finding {
 		return found // no pod can name it
 	}
 	in := input(node.Conf, &plan.Pod{
-		Namespace: ref.Namespace, Name: "any", Annotations: map[string]string{plan.NetworksAnnotation: ref.Name},
+		Namespace:   ref.Namespace,
+		Name:        "any",
+		Annotations: map[string]string{plan.NetworksAnnotation: ref.Name},
 	})
 	in.NADs = map[plan.NADRef]plan.NAD{ref: nad}
 	if node.Read == nil {
@@ -80,8 +82,9 @@ func checkNamespaces(object string, rules tenant.Rules) []cnierr.Warning {
 	for _, entry := range rules.Listed() {
 		if selection.Namespace(entry) != nil {
 			return []cnierr.Warning{{
-				Object: object, Field: "annotation " + tenant.NamespacesAnnotation,
-				Text: cnierr.Quote(entry) + " is not a namespace's name, so it allows none; list each name, or remove the annotation to allow all",
+				Object: object,
+				Field:  "annotation " + tenant.NamespacesAnnotation,
+				Text:   cnierr.Quote(entry) + " is not a namespace's name, so it allows none; list each name, or remove the annotation to allow all",
 			}}
 		}
 	}
@@ -123,8 +126,13 @@ func input(conf *netconf.Conf, pod *plan.Pod) plan.Input {
 	c.AuxiliaryCNIChainName = ""
 	c.Delegates = []netconf.Network{{Name: "pod-network", Plugins: []netconf.Plugin{{Type: PlaceholderType, Conf: []byte("{}")}}}}
 	return plan.Input{
-		Conf: &c, Pod: pod, Sandbox: plan.Sandbox{ContainerID: "CONTAINERID", IfName: "eth0"},
-		Files: map[plan.Need]plan.File{}, Devices: map[string][]string{}, IPAM: plan.IPAMEnabled, Explain: true,
+		Conf:    &c,
+		Pod:     pod,
+		Sandbox: plan.Sandbox{ContainerID: "CONTAINERID", IfName: "eth0"},
+		Files:   map[plan.Need]plan.File{},
+		Devices: map[string][]string{},
+		IPAM:    plan.IPAMEnabled,
+		Explain: true,
 	}
 }
 

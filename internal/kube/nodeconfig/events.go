@@ -37,7 +37,11 @@ func (f *Follower) event(ctx context.Context, of *v2alpha1.CiliumNetworkDriverNo
 		return
 	}
 	about := rest.Reference{
-		APIVersion: v2alpha1.GroupVersion().String(), Kind: v2alpha1.NodeConfigKind, Name: of.Name, UID: string(of.UID), ResourceVersion: of.ResourceVersion,
+		APIVersion:      v2alpha1.GroupVersion().String(),
+		Kind:            v2alpha1.NodeConfigKind,
+		Name:            of.Name,
+		UID:             string(of.UID),
+		ResourceVersion: of.ResourceVersion,
 	}
 	e := &rest.Event{About: about, Type: typ, Reason: c.Reason, Message: c.Message, Host: f.cfg.Node, Time: time.Now()}
 	if err := f.cfg.API.JSON().CreateEvent(ctx, e); err != nil {

@@ -13,6 +13,9 @@ import (
 // ShortenWaits shortens a Follower's intervals.
 func (f *Follower) ShortenWaits(answer time.Duration) {
 	f.cache.Timing = watch.Timing{
-		Backoff: wake.Backoff{Min: 5 * time.Millisecond, Max: 20 * time.Millisecond}, Poll: 10 * time.Millisecond, Start: answer, List: answer,
+		Backoff: wake.Backoff{Min: 5 * time.Millisecond, Max: 20 * time.Millisecond},
+		Poll:    10 * time.Millisecond,
+		Start:   answer,
+		List:    answer,
 	}
 }

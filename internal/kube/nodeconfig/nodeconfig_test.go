@@ -75,7 +75,9 @@ func startWith(t *testing.T, server *kubetest.Server, answer time.Duration) *fol
 	}
 	t.Cleanup(api.Close)
 	f.Follower = nodeconfig.New(nodeconfig.Config{
-		Node: "n1", API: api, Log: slog.New(slog.NewTextHandler(f, &slog.HandlerOptions{Level: slog.LevelInfo})),
+		Node: "n1",
+		API:  api,
+		Log:  slog.New(slog.NewTextHandler(f, &slog.HandlerOptions{Level: slog.LevelInfo})),
 		Changed: func(c *v2alpha1.CiliumNetworkDriverNodeConfig) {
 			if c == nil {
 				f.changed <- "none"

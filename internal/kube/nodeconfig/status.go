@@ -104,8 +104,10 @@ func containsAll(have, want []metav1.Condition) bool {
 // conditions field.
 func (f *Follower) write(ctx context.Context, of *v2alpha1.CiliumNetworkDriverNodeConfig, conditions []metav1.Condition) (gone bool, err error) {
 	p := statusPatch{
-		APIVersion: v2alpha1.GroupVersion().String(), Kind: v2alpha1.NodeConfigKind, Metadata: patchMeta{of.Name, of.UID},
-		Status: v2alpha1.CiliumNetworkDriverNodeConfigStatus{Conditions: conditions},
+		APIVersion: v2alpha1.GroupVersion().String(),
+		Kind:       v2alpha1.NodeConfigKind,
+		Metadata:   patchMeta{of.Name, of.UID},
+		Status:     v2alpha1.CiliumNetworkDriverNodeConfigStatus{Conditions: conditions},
 	}
 	got, err := f.patch(ctx, types.ApplyPatchType, p, map[string]string{"fieldManager": fieldManager, "force": "true"})
 

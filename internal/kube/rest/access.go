@@ -39,8 +39,11 @@ func (c *Client) Allowed(ctx context.Context, a Access, user string, groups ...s
 		spec["groups"] = groups
 	}
 	r := call{
-		verb: "create", object: kind + " of " + a.String(), method: http.MethodPost, contentType: "application/json",
-		path: []string{"apis", "authorization.k8s.io", "v1", strings.ToLower(kind) + "s"},
+		verb:        "create",
+		object:      kind + " of " + a.String(),
+		method:      http.MethodPost,
+		contentType: "application/json",
+		path:        []string{"apis", "authorization.k8s.io", "v1", strings.ToLower(kind) + "s"},
 	}
 	var err error
 	if r.body, err = json.Marshal(map[string]any{"apiVersion": "authorization.k8s.io/v1", "kind": kind, "spec": spec}); err != nil {

@@ -122,8 +122,12 @@ func TestCreateEvent(t *testing.T) {
 	s := kubetest.New(t)
 	c := client(t, s, nil)
 	e := &rest.Event{
-		About: rest.PodReference("default", "web", "u1"), Type: "Warning", Reason: "R", Message: strings.Repeat("x", 2000), Time: time.Now(),
-		Detail: cause.Detail{Cause: cause.HostLinkDown, Network: "default/lan"},
+		About:   rest.PodReference("default", "web", "u1"),
+		Type:    "Warning",
+		Reason:  "R",
+		Message: strings.Repeat("x", 2000),
+		Time:    time.Now(),
+		Detail:  cause.Detail{Cause: cause.HostLinkDown, Network: "default/lan"},
 	}
 	clusterScoped := &rest.Event{About: rest.Reference{Name: strings.Repeat("n", 253)}, Time: time.Now()}
 	for _, e := range []*rest.Event{e, e, clusterScoped} {

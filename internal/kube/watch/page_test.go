@@ -47,8 +47,14 @@ func TestPagesAreTrimmedAsTheyArrive(t *testing.T) {
 	api, err := client.New(&clientrest.Config{Host: server.URL})
 	require.NoError(t, err)
 	c := New(api, Config[*corev1.Pod, string]{
-		What: "pods", Kind: corev1.SchemeGroupVersion.WithKind("Pod"), Resource: "pods", Object: &corev1.Pod{}, List: &corev1.PodList{},
-		Namespace: "x", Page: 1, Trim: func(p *corev1.Pod) *string { trimmed <- struct{}{}; return new(p.Name) },
+		What:      "pods",
+		Kind:      corev1.SchemeGroupVersion.WithKind("Pod"),
+		Resource:  "pods",
+		Object:    &corev1.Pod{},
+		List:      &corev1.PodList{},
+		Namespace: "x",
+		Page:      1,
+		Trim:      func(p *corev1.Pod) *string { trimmed <- struct{}{}; return new(p.Name) },
 	}, slog.New(slog.DiscardHandler))
 	go c.Run(t.Context())
 	eventually.True(t, "all three pods", func() bool { return len(c.All()) == 3 })
@@ -68,8 +74,13 @@ func pagedPods(t *testing.T) (*kubetest.Server, *Cache[*corev1.Pod, string]) {
 		t.Fatal(err)
 	}
 	return server, New(api, Config[*corev1.Pod, string]{
-		What: "pods", Kind: corev1.SchemeGroupVersion.WithKind("Pod"), Resource: "pods", Object: &corev1.Pod{}, List: &corev1.PodList{},
-		Page: 1, Trim: func(p *corev1.Pod) *string { return new(p.Name) },
+		What:     "pods",
+		Kind:     corev1.SchemeGroupVersion.WithKind("Pod"),
+		Resource: "pods",
+		Object:   &corev1.Pod{},
+		List:     &corev1.PodList{},
+		Page:     1,
+		Trim:     func(p *corev1.Pod) *string { return new(p.Name) },
 	}, slog.New(slog.DiscardHandler))
 }
 

@@ -72,8 +72,13 @@ func checkSpread(t *testing.T, relist, spread time.Duration) {
 		var lists []time.Time
 		for range nodes {
 			go New(api, Config[*corev1.Pod, string]{
-				What: "pods", Kind: corev1.SchemeGroupVersion.WithKind("Pod"), Resource: "pods",
-				Object: &corev1.Pod{}, List: &corev1.PodList{}, Trim: nodeOf, Relist: relist,
+				What:     "pods",
+				Kind:     corev1.SchemeGroupVersion.WithKind("Pod"),
+				Resource: "pods",
+				Object:   &corev1.Pod{},
+				List:     &corev1.PodList{},
+				Trim:     nodeOf,
+				Relist:   relist,
 				Listed: func() {
 					mu.Lock()
 					defer mu.Unlock()

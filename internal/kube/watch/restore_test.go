@@ -82,8 +82,13 @@ func TestWatchResumesUnlessEtcdMayHaveBeenRestored(t *testing.T) {
 			defer cancel()
 			var lists atomic.Int32
 			go New(api, Config[*corev1.Pod, string]{
-				What: "pods", Kind: corev1.SchemeGroupVersion.WithKind("Pod"), Resource: "pods",
-				Object: &corev1.Pod{}, List: &corev1.PodList{}, Trim: nodeOf, Listed: func() { lists.Add(1) },
+				What:     "pods",
+				Kind:     corev1.SchemeGroupVersion.WithKind("Pod"),
+				Resource: "pods",
+				Object:   &corev1.Pod{},
+				List:     &corev1.PodList{},
+				Trim:     nodeOf,
+				Listed:   func() { lists.Add(1) },
 			}, slog.New(slog.DiscardHandler)).Run(ctx)
 			wake.Pause(ctx, time.Minute)
 

@@ -36,7 +36,9 @@ func TestChangeDuringReplace(t *testing.T) {
 
 func TestBudgetCountsExactlyTheCachedRows(t *testing.T) {
 	s := newStore(Config[*corev1.Pod, string]{Trim: nodeOf, Budget: Budget[string]{
-		Max: 5, Size: func(row *string) int { return len(*row) }, Shrink: func(*string) *string { return new("") },
+		Max:    5,
+		Size:   func(row *string) int { return len(*row) },
+		Shrink: func(*string) *string { return new("") },
 	}})
 	for _, step := range []struct {
 		name string

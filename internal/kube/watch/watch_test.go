@@ -52,8 +52,13 @@ func (s *server) follow(t *testing.T, optional time.Duration) *Cache[*corev1.Pod
 		t.Fatal(err)
 	}
 	c := New(api, Config[*corev1.Pod, string]{
-		What: "pods", Kind: corev1.SchemeGroupVersion.WithKind("Pod"), Resource: "pods",
-		Object: &corev1.Pod{}, List: &corev1.PodList{}, Trim: nodeOf, Optional: optional,
+		What:     "pods",
+		Kind:     corev1.SchemeGroupVersion.WithKind("Pod"),
+		Resource: "pods",
+		Object:   &corev1.Pod{},
+		List:     &corev1.PodList{},
+		Trim:     nodeOf,
+		Optional: optional,
 	}, slog.New(slog.DiscardHandler))
 	go c.Run(t.Context())
 	return c

@@ -53,8 +53,12 @@ func nadEdit(before, now, ignore string) *admissionv1.AdmissionRequest {
 			ignore, `{"cniVersion":"1.0.0","name":"lan","type":"macvlan","master":"eth1","ipam":{`+keys+`}}`)}
 	}
 	return &admissionv1.AdmissionRequest{
-		Kind: metav1.GroupVersionKind{Group: "k8s.cni.cncf.io", Kind: "NetworkAttachmentDefinition"}, Operation: admissionv1.Update,
-		Namespace: "default", Name: "lan", OldObject: nad(before), Object: nad(now),
+		Kind:      metav1.GroupVersionKind{Group: "k8s.cni.cncf.io", Kind: "NetworkAttachmentDefinition"},
+		Operation: admissionv1.Update,
+		Namespace: "default",
+		Name:      "lan",
+		OldObject: nad(before),
+		Object:    nad(now),
 	}
 }
 

@@ -111,7 +111,11 @@ func TestValidate(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			group, kind, _ := strings.Cut(c.kind, "/")
 			req := &admissionv1.AdmissionRequest{
-				Kind: metav1.GroupVersionKind{Group: group, Kind: kind}, Namespace: "default", Operation: admissionv1.Create, Object: raw(t, c.now), OldObject: raw(t, c.before),
+				Kind:      metav1.GroupVersionKind{Group: group, Kind: kind},
+				Namespace: "default",
+				Operation: admissionv1.Create,
+				Object:    raw(t, c.now),
+				OldObject: raw(t, c.before),
 			}
 			if c.before != "" {
 				req.Operation = admissionv1.Update
@@ -161,8 +165,11 @@ func TestValidateAnyInput(t *testing.T) {
 		group, kind, _ := strings.Cut(of, "/")
 		for _, now := range seeds {
 			req := &admissionv1.AdmissionRequest{
-				Kind: metav1.GroupVersionKind{Group: group, Kind: kind}, Namespace: "default", Operation: admissionv1.Update,
-				Object: runtime.RawExtension{Raw: now}, OldObject: runtime.RawExtension{Raw: []byte(`{}`)},
+				Kind:      metav1.GroupVersionKind{Group: group, Kind: kind},
+				Namespace: "default",
+				Operation: admissionv1.Update,
+				Object:    runtime.RawExtension{Raw: now},
+				OldObject: runtime.RawExtension{Raw: []byte(`{}`)},
 			}
 			v, err := webhook.Validate(req, webhook.Kinds{Pods: true, Claims: true})
 			if err == nil && !json.Valid(now) {
@@ -180,8 +187,9 @@ func TestValidateAnyInput(t *testing.T) {
 func TestWarningIsOneShortLineThatEndsWithItsRule(t *testing.T) {
 	config := `{"type":"macvlan","ipam":{"type":"static","addresses":[{"address":"` + strings.Repeat(`\u001b`, 300) + `"}]}}`
 	v, err := webhook.Validate(&admissionv1.AdmissionRequest{
-		Operation: admissionv1.Create, Kind: metav1.GroupVersionKind{Group: "k8s.cni.cncf.io", Kind: "NetworkAttachmentDefinition"},
-		Object: raw(t, `{spec: {config: '`+config+`'}}`),
+		Operation: admissionv1.Create,
+		Kind:      metav1.GroupVersionKind{Group: "k8s.cni.cncf.io", Kind: "NetworkAttachmentDefinition"},
+		Object:    raw(t, `{spec: {config: '`+config+`'}}`),
 	}, webhook.Kinds{})
 	if err != nil || len(v.Warnings) != 1 {
 		t.Fatalf("got %+v and %v, want one warning", v, err)
@@ -203,8 +211,9 @@ func TestValidateHugeInvalidNAD(t *testing.T) {
 				t.Fatal(err)
 			}
 			request := &admissionv1.AdmissionRequest{
-				Operation: admissionv1.Create, Kind: metav1.GroupVersionKind{Group: "k8s.cni.cncf.io", Kind: "NetworkAttachmentDefinition"},
-				Object: runtime.RawExtension{Raw: object},
+				Operation: admissionv1.Create,
+				Kind:      metav1.GroupVersionKind{Group: "k8s.cni.cncf.io", Kind: "NetworkAttachmentDefinition"},
+				Object:    runtime.RawExtension{Raw: object},
 			}
 			var before, after goruntime.MemStats
 			goruntime.ReadMemStats(&before)

@@ -83,8 +83,9 @@ func (b Builder) Containerd(ctx context.Context, version string) (Set, error) {
 		return b.Runtime(ctx)
 	case Containerd17:
 		return b.set(ctx, recipe{
-			name: "containerd-1.7", module: filepath.Join(b.Root, "test/lab/containerd-1.7"),
-			jobs: []job{{flags: []string{"-tags=no_btrfs no_devmapper no_zfs no_aufs", "-ldflags=-s -w"}, targets: []string{"tool"}}},
+			name:   "containerd-1.7",
+			module: filepath.Join(b.Root, "test/lab/containerd-1.7"),
+			jobs:   []job{{flags: []string{"-tags=no_btrfs no_devmapper no_zfs no_aufs", "-ldflags=-s -w"}, targets: []string{"tool"}}},
 		})
 	default:
 		return Set{}, fmt.Errorf("unsupported containerd version %q: use 1.7 or 2", version)
@@ -110,24 +111,27 @@ func (b Builder) Runtime(ctx context.Context) (Set, error) {
 // Plugins builds the reference CNI plugins.
 func (b Builder) Plugins(ctx context.Context) (Set, error) {
 	return b.set(ctx, recipe{
-		name: "plugins", module: filepath.Join(b.Root, "build/plugins"),
-		jobs: []job{{flags: []string{"-ldflags=-s -w"}, targets: []string{"tool"}}},
+		name:   "plugins",
+		module: filepath.Join(b.Root, "build/plugins"),
+		jobs:   []job{{flags: []string{"-ldflags=-s -w"}, targets: []string{"tool"}}},
 	})
 }
 
 // Helm builds the Helm version that the chart tests use.
 func (b Builder) Helm(ctx context.Context) (Set, error) {
 	return b.set(ctx, recipe{
-		name: "helm", module: filepath.Join(b.Root, "test/install"),
-		jobs: []job{{flags: []string{"-ldflags=-s -w"}, targets: []string{"tool"}}},
+		name:   "helm",
+		module: filepath.Join(b.Root, "test/install"),
+		jobs:   []job{{flags: []string{"-ldflags=-s -w"}, targets: []string{"tool"}}},
 	})
 }
 
 // Multus builds thin and thick Multus and the whereabouts plugin.
 func (b Builder) Multus(ctx context.Context) (Set, error) {
 	return b.set(ctx, recipe{
-		name: "multus", module: filepath.Join(b.Root, "test/lab/multus"),
-		jobs: []job{{flags: []string{"-ldflags=-s -w"}, targets: []string{"tool"}}},
+		name:   "multus",
+		module: filepath.Join(b.Root, "test/lab/multus"),
+		jobs:   []job{{flags: []string{"-ldflags=-s -w"}, targets: []string{"tool"}}},
 	})
 }
 
@@ -135,8 +139,9 @@ func (b Builder) Multus(ctx context.Context) (Set, error) {
 func (b Builder) ThickMultus(ctx context.Context) (Set, error) {
 	const cmd = "gopkg.in/k8snetworkplumbingwg/multus-cni.v4/cmd/"
 	return b.set(ctx, recipe{
-		name: "thick-multus", module: filepath.Join(b.Root, "test/lab/multus"),
-		jobs: []job{{flags: []string{"-ldflags=-s -w"}, targets: []string{cmd + "multus-daemon", cmd + "multus-shim"}}},
+		name:   "thick-multus",
+		module: filepath.Join(b.Root, "test/lab/multus"),
+		jobs:   []job{{flags: []string{"-ldflags=-s -w"}, targets: []string{cmd + "multus-daemon", cmd + "multus-shim"}}},
 	})
 }
 
@@ -148,8 +153,9 @@ func (b Builder) MultusSource(ctx context.Context, module string) (string, error
 // CoreDNS builds the cluster's DNS server.
 func (b Builder) CoreDNS(ctx context.Context) (Set, error) {
 	return b.set(ctx, recipe{
-		name: "coredns", module: filepath.Join(b.Root, "test/lab/coredns"),
-		jobs: []job{{flags: []string{"-ldflags=-s -w"}, targets: []string{"."}}},
+		name:   "coredns",
+		module: filepath.Join(b.Root, "test/lab/coredns"),
+		jobs:   []job{{flags: []string{"-ldflags=-s -w"}, targets: []string{"."}}},
 	})
 }
 

@@ -54,7 +54,11 @@ func TestMachine(t *testing.T) {
 	}
 	share := t.TempDir()
 	r, out, err := boot(t, vm.Options{
-		VFs: 2, PFs: 2, IOMMU: true, Env: []string{"COLOUR=blue"}, Share: share,
+		VFs:   2,
+		PFs:   2,
+		IOMMU: true,
+		Env:   []string{"COLOUR=blue"},
+		Share: share,
 		Files: map[string]string{"/test/files": dir},
 	}, countDrivers, "cat files/in; echo $COLOUR $WEFT_VM $WEFT_VM_KERNEL; ls /sys/kernel/iommu_groups | wc -l; echo back > /share/out", "exit 7", "printf unfinished; exit 3", "(sleep 0.1 &); kill -9 $$")
 	if err != nil {

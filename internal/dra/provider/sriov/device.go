@@ -50,9 +50,16 @@ type origin struct{ driver, ifName string }
 // fromFunction builds a Device. pf may be the zero value.
 func fromFunction(vf, pf pci.Function) Device {
 	return Device{
-		Addr: vf.Addr, Driver: vf.Driver, Vendor: vf.Vendor, DeviceID: vf.Device,
-		PFName: first(pf.Netdevs), VFID: vf.VFID, KernelIfaceName: first(vf.Netdevs),
-		pf: vf.PF, topology: device.TopologyOf(vf), iommuGroup: vf.IOMMUGroup,
+		Addr:            vf.Addr,
+		Driver:          vf.Driver,
+		Vendor:          vf.Vendor,
+		DeviceID:        vf.Device,
+		PFName:          first(pf.Netdevs),
+		VFID:            vf.VFID,
+		KernelIfaceName: first(vf.Netdevs),
+		pf:              vf.PF,
+		topology:        device.TopologyOf(vf),
+		iommuGroup:      vf.IOMMUGroup,
 	}
 }
 

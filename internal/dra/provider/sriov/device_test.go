@@ -18,8 +18,15 @@ import (
 // vf2 is the fixture's first VF.
 func vf2() Device {
 	return Device{
-		Addr: "0000:03:00.2", Driver: "mlx5_core", Vendor: "0x15b3", DeviceID: "0x101e", PFName: "ens1f0",
-		VFID: 0, KernelIfaceName: "ens1f0v0", pf: "0000:03:00.0", topology: device.Topology{PCIeRoot: "pci0000:00", NUMANode: 1},
+		Addr:            "0000:03:00.2",
+		Driver:          "mlx5_core",
+		Vendor:          "0x15b3",
+		DeviceID:        "0x101e",
+		PFName:          "ens1f0",
+		VFID:            0,
+		KernelIfaceName: "ens1f0v0",
+		pf:              "0000:03:00.0",
+		topology:        device.Topology{PCIeRoot: "pci0000:00", NUMANode: 1},
 	}
 }
 
@@ -165,8 +172,14 @@ func TestJSON(t *testing.T) {
 
 func TestRestoreDevice(t *testing.T) {
 	full := Device{
-		Addr: "0000:03:00.2", Driver: "mlx5_core", Vendor: "0x15b3", DeviceID: "0x101e", PFName: "ens1f0", VFID: 1,
-		KernelIfaceName: "v", topology: device.Topology{NUMANode: -1},
+		Addr:            "0000:03:00.2",
+		Driver:          "mlx5_core",
+		Vendor:          "0x15b3",
+		DeviceID:        "0x101e",
+		PFName:          "ens1f0",
+		VFID:            1,
+		KernelIfaceName: "v",
+		topology:        device.Topology{NUMANode: -1},
 	}
 	tests := []struct {
 		name string

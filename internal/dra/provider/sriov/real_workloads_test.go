@@ -45,7 +45,8 @@ func TestRealWorkloads(t *testing.T) {
 	noError(t, err)
 	r := realVF{
 		Manager: New(Config{Kernel: machine, Log: slog.New(slog.NewTextHandler(t.Output(), nil))}),
-		kernel:  machine, dev: fromFunction(newInventory(functions).vfs[pf.Addr][0], pf),
+		kernel:  machine,
+		dev:     fromFunction(newInventory(functions).vfs[pf.Addr][0], pf),
 	}
 	r.dev.KernelIfaceName = r.link(t).Name
 	// igb rejects a rate without carrier, and a VF that resets just as the carrier returns is not told its MAC.

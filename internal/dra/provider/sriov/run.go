@@ -49,8 +49,10 @@ type retry struct {
 // Run implements device.Manager. A disabled manager publishes nothing and leaves PFs alone.
 func (m *Manager) Run(ctx context.Context, publish func([]device.Device)) error {
 	r := &runner{
-		Manager: m,
-		busy:    map[pci.Addr]int{}, pending: map[pci.Addr]*pendingVFs{}, retries: map[pci.Addr]retry{},
+		Manager:  m,
+		busy:     map[pci.Addr]int{},
+		pending:  map[pci.Addr]*pendingVFs{},
+		retries:  map[pci.Addr]retry{},
 		finished: map[pci.Addr]error{},
 	}
 	defer r.working.Wait()

@@ -77,8 +77,15 @@ func TestScan(t *testing.T) {
 		t.Fatalf("%d devices", len(devices))
 	}
 	want := Device{
-		Addr: "0000:01:01.2", Driver: "mlx5_core", Vendor: "0x15b3", DeviceID: "0x101e", PFName: "ens1f0", VFID: 2,
-		KernelIfaceName: "ens1f0v2", pf: "0000:01:00.0", topology: device.Topology{PCIeRoot: "pci0000:01", NUMANode: 1},
+		Addr:            "0000:01:01.2",
+		Driver:          "mlx5_core",
+		Vendor:          "0x15b3",
+		DeviceID:        "0x101e",
+		PFName:          "ens1f0",
+		VFID:            2,
+		KernelIfaceName: "ens1f0v2",
+		pf:              "0000:01:00.0",
+		topology:        device.Topology{PCIeRoot: "pci0000:01", NUMANode: 1},
 	}
 	if devices[66] != want {
 		t.Errorf("%+v, want %+v", devices[66], want)

@@ -86,7 +86,14 @@ func shell(ctx context.Context, store vm.Store, root string) error {
 	}
 	fmt.Fprintln(os.Stderr, `vm: booting; "exit" stops the VM and discards all changes`)
 	_, err = store.Run(ctx, vm.Options{
-		PFs: 2, VFs: 4, IOMMU: true, Timeout: forever, Stdin: os.Stdin, Stdout: os.Stdout, Memory: 2048, Files: files,
+		PFs:      2,
+		VFs:      4,
+		IOMMU:    true,
+		Timeout:  forever,
+		Stdin:    os.Stdin,
+		Stdout:   os.Stdout,
+		Memory:   2048,
+		Files:    files,
 		Commands: [][]string{{"/bin/setsid", "-c", "/bin/sh", "-c", "exec sh -i </dev/ttyS0 >/dev/ttyS0 2>&1"}},
 		Env:      []string{"PS1=machine# "},
 	})
@@ -227,8 +234,14 @@ func (m machine) boot(ctx context.Context, number int, r round) error {
 func (m machine) options(number int, r round) vm.Options {
 	const limit, perPackage = 20 * time.Minute, 10 * time.Minute
 	o := vm.Options{
-		Kernel: r.kernel, PFs: 2, IOMMU: true, Memory: 2048, Timeout: limit, Files: maps.Clone(m.files), Disk: m.disk,
-		Env: []string{"WEFT_CI=1", "WEFT_TEST_BINARIES=" + binariesPath, fmt.Sprintf("WEFT_VM_BOOT=%d", number)},
+		Kernel:  r.kernel,
+		PFs:     2,
+		IOMMU:   true,
+		Memory:  2048,
+		Timeout: limit,
+		Files:   maps.Clone(m.files),
+		Disk:    m.disk,
+		Env:     []string{"WEFT_CI=1", "WEFT_TEST_BINARIES=" + binariesPath, fmt.Sprintf("WEFT_VM_BOOT=%d", number)},
 	}
 	for _, s := range r.suites {
 		dir := "/test/" + s.binary() + ".d" // working directory, which holds testdata
