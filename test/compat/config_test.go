@@ -101,6 +101,7 @@ func commandSurface(t *testing.T, bin string) (items []string) {
 	for _, entry := range entries {
 		items = append(items, "binary "+entry.Name())
 	}
+
 	for queue := []string{"weft", "weft-agent", "weft-operator"}; len(queue) > 0; queue = queue[1:] {
 		command := queue[0]
 		args := strings.Fields(command + " --help")
@@ -112,9 +113,11 @@ func commandSurface(t *testing.T, bin string) (items []string) {
 		for _, m := range regexp.MustCompile(`(?m)^ {2,6}(?:-\w, )?(--[a-z-]+)(?:.|\n {8})*\(default (.*)\)$`).FindAllStringSubmatch(flags, -1) {
 			items = append(items, "default flag "+command+" "+m[1]+" "+m[2])
 		}
+
 		invalid := exec.CommandContext(t.Context(), filepath.Join(bin, args[0]), append(args[1:len(args)-1], "--no-such-flag")...)
 		invalid.Run()
 		items = append(items, "exit "+command+" --no-such-flag "+strconv.Itoa(invalid.ProcessState.ExitCode()))
+
 		names := []string{command}
 		for _, aliases := range matches("", `(?s)Aliases:\n(.*?)\n\n`, string(out)) {
 			names = matches(command[:strings.LastIndex(command, " ")+1], `([^,\s]+)`, aliases)

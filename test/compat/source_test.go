@@ -34,6 +34,7 @@ func sourceSurface(t *testing.T) (items []string) {
 			if err != nil {
 				return err
 			}
+
 			items = slices.Concat(items, logKeys(file),
 				matches("key ", `"((?:[a-z0-9.]+\.(?:cncf|cilium)|weftnet\.github|v1\.multus-cni)\.io/[a-z][\w-]+)"`, text),
 				matches("key weftnet.github.io/", `\bGroup \+ "/([\w-]+)"`, text),
@@ -53,6 +54,7 @@ func sourceSurface(t *testing.T) (items []string) {
 			return nil
 		}))
 	}
+
 	for name, own := range structs.keys {
 		if len(own) > 0 {
 			items = append(items, "struct "+name+" "+strings.Join(structs.all(name), " "))

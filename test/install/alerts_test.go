@@ -50,6 +50,7 @@ func countedOnce(by int, counter string) alertCase {
 
 func agentAlerts() map[string]alertCase {
 	const built, plans = `weft_build_info{job="weft",instance="n1"} `, `weft_planner_requests_total{verb="plan",code=`
+
 	return map[string]alertCase{
 		"WeftAgentDown": {9, []scenario{
 			// Never started, in a crash loop, and dead without a pod label.
@@ -150,12 +151,14 @@ func TestEveryAlertFiresAndStaysSilent(t *testing.T) {
 	if err := yaml.Unmarshal([]byte(text(t, deploy+"/monitoring/alerts.yaml")), &file); err != nil {
 		t.Fatal(err)
 	}
+
 	untested := map[string]bool{}
 	for _, group := range file.Groups {
 		for _, rule := range group.Rules {
 			untested[rule.Alert] = true
 		}
 	}
+
 	var tests []promTest
 	for _, cases := range []map[string]alertCase{agentAlerts(), featureAlerts(), operatorAlerts()} {
 		for alert, c := range cases {

@@ -150,6 +150,7 @@ func kustomized(t *testing.T, dirs ...string) objects {
 			resources = append(resources, filepath.Join(deploy, path))
 		}
 	}
+
 	text, err := yaml.Marshal(object{
 		"apiVersion": "kustomize.config.k8s.io/v1beta1", "kind": "Kustomization",
 		"resources": relative(t, resources), "components": relative(t, components),
@@ -161,6 +162,7 @@ func kustomized(t *testing.T, dirs ...string) objects {
 	if err := os.WriteFile(filepath.Join(dir, "kustomization.yaml"), text, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	made, err := krusty.MakeKustomizer(krusty.MakeDefaultOptions()).Run(filesys.MakeFsOnDisk(), dir)
 	if err != nil {
 		t.Fatal(err)

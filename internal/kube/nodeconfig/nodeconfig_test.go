@@ -87,6 +87,7 @@ func startWith(t *testing.T, server *kubetest.Server, answer time.Duration) *fol
 		},
 	})
 	f.ShortenWaits(answer)
+
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() {
@@ -212,6 +213,7 @@ func TestServerUnavailable(t *testing.T) {
 			f := startWith(t, server, 200*time.Millisecond)
 			f.next("n1 of generation 1 has 3")
 			eventually.True(t, "a watch", func() bool { return server.Watches(resource) == 1 })
+
 			if fault.Verb == "list" {
 				server.Inject(kubetest.Fault{Verb: "watch", Resource: resource, Status: 422}) // streams no lists
 			}
@@ -220,6 +222,7 @@ func TestServerUnavailable(t *testing.T) {
 			n := server.Count("", resource)
 			eventually.True(t, "more tries and a warning", func() bool { return server.Count("", resource) > n+3 && f.logged("WARN") > 0 })
 			f.quiet()
+
 			server.Heal()
 			server.Apply(config("n1", 2, 5))
 			f.next("n1 of generation 2 has 5")
@@ -229,6 +232,7 @@ func TestServerUnavailable(t *testing.T) {
 			}
 		})
 	}
+
 	t.Run("is gone", func(t *testing.T) {
 		server := kubetest.New(t)
 		server.Apply(config("n1", 1, 3))

@@ -207,12 +207,14 @@ func TestSetStatusFails(t *testing.T) {
 			if name == "half gone" {
 				server.Inject(kubetest.Fault{Verb: "get", Resource: resource, Status: 503})
 			}
+
 			if err := f.SetStatus(t.Context(), c, accepted("False", "Invalid", "x")); err == nil || !strings.Contains(err.Error(), "CiliumNetworkDriverNodeConfig n1") {
 				t.Errorf("error: %v", err)
 			}
 			if got := reasons(server); got != nil {
 				t.Errorf("repeated events: %q", got)
 			}
+
 			server.Heal()
 			if err := f.SetStatus(t.Context(), c, accepted("False", "Invalid", "x")); err != nil {
 				t.Error(err)

@@ -17,6 +17,7 @@ import (
 func TestAllowed(t *testing.T) {
 	access := rest.Access{Verb: "patch", Resource: "pods", Subresource: "status"}
 	attributes := map[string]any{"verb": "patch", "group": "", "resource": "pods", "subresource": "status"}
+
 	for name, test := range map[string]struct {
 		user     string
 		groups   []string
@@ -52,10 +53,12 @@ func TestAllowed(t *testing.T) {
 			}
 			client := rest.New(cfg)
 			defer client.Close()
+
 			got, err := client.Allowed(t.Context(), access, test.user, test.groups...)
 			if got != test.want || !errors.Is(err, test.err) {
 				t.Errorf("Allowed: %t %v, want %t %v", got, err, test.want, test.err)
 			}
+
 			var body struct{ Spec map[string]any }
 			r := server.Requests()[0]
 			if err := json.Unmarshal([]byte(r.Body), &body); err != nil {

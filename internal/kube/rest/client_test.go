@@ -176,6 +176,7 @@ func TestFaults(t *testing.T) {
 			s := kubetest.New(t)
 			s.Apply(objects)
 			s.Inject(c.fault)
+
 			ctx, cancel := context.WithTimeout(t.Context(), max(c.timeout, 0))
 			if c.timeout == 0 {
 				ctx, cancel = context.WithTimeout(t.Context(), time.Minute)
@@ -183,6 +184,7 @@ func TestFaults(t *testing.T) {
 			defer cancel()
 			start := time.Now()
 			pod, err := client(t, s, nil).Pod(ctx, "default", "web")
+
 			if want := "get pod default/web at " + s.URL() + ": " + c.err; c.err != "" && (err == nil || err.Error() != want) {
 				t.Errorf("error %v\n want %s", err, want)
 			}
@@ -270,6 +272,7 @@ func TestTLS(t *testing.T) {
 	s.Apply(objects)
 	other := kubetest.New(t, kubetest.WithTLS())
 	plain := kubetest.New(t)
+
 	if _, err := client(t, s, nil).Pod(t.Context(), "default", "web"); err != nil {
 		t.Error(err)
 	}
@@ -284,6 +287,7 @@ func TestTLS(t *testing.T) {
 	if _, err := unchecked.Pod(t.Context(), "default", "web"); err != nil {
 		t.Error(err)
 	}
+
 	for name, edit := range map[string]func(cluster, user map[string]any){
 		"another name":          func(cluster, _ map[string]any) { cluster["tls-server-name"] = "evil.example" },
 		"another CA":            func(cluster, _ map[string]any) { cluster["server"] = other.URL() },

@@ -53,6 +53,7 @@ func TestParseIgnoresOtherContexts(t *testing.T) {
 
 func TestParseRefuses(t *testing.T) {
 	unsupported := " is not supported; use a token, a token file or a client certificate"
+
 	for name, c := range map[string]struct{ text, want string }{
 		"exec":             {file(server, "exec: {command: aws}"), `user "u": "exec"` + unsupported},
 		"auth-provider":    {file(server, "auth-provider: {name: gcp}"), `user "u": "auth-provider"` + unsupported},

@@ -36,14 +36,17 @@ func TestPagesAreTrimmedAsTheyArrive(t *testing.T) {
 			<-r.Context().Done()
 			return
 		}
+
 		assert.Equal(t, "/api/v1/namespaces/x/pods", r.URL.Path)
 		assert.Equal(t, "1", q.Get("limit"))
 		assert.Empty(t, q.Get("resourceVersion"))
 		assert.Len(t, trimmed, page)
+
 		w.Header().Set("Content-Type", "application/json")
 		fmt.Fprintf(w, `{"kind":"PodList","apiVersion":"v1","metadata":{"resourceVersion":"5","continue":%q},"items":[{"metadata":{"name":"p%d"}}]}`, []string{"1", "2", ""}[page], page)
 	}))
 	t.Cleanup(server.Close)
+
 	api, err := client.New(&clientrest.Config{Host: server.URL})
 	require.NoError(t, err)
 	c := New(api, Config[*corev1.Pod, string]{

@@ -66,6 +66,7 @@ func checkSpread(t *testing.T, relist, spread time.Duration) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		var mu sync.Mutex
@@ -86,11 +87,13 @@ func checkSpread(t *testing.T, relist, spread time.Duration) {
 				},
 			}, slog.New(slog.DiscardHandler)).Run(ctx)
 		}
+
 		wake.Pause(ctx, 2*time.Minute)
 		close(s.down)
 		wake.Pause(ctx, time.Second)
 		close(s.up)
 		wake.Pause(ctx, spread)
+
 		mu.Lock()
 		defer mu.Unlock()
 		if len(lists) != 2*nodes {

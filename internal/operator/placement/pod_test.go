@@ -28,6 +28,7 @@ func TestPlaceAddsOnlyWhatIsMissing(t *testing.T) {
 	terms := func(list string) string {
 		return "affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [" + list + "]}}}"
 	}
+
 	for name, c := range map[string]struct{ nad, pod, want, warning string }{
 		"host link": {nad: link, want: terms("{matchExpressions: [" + exists + "]}")},
 		"host link that a node has lost": {
@@ -70,6 +71,7 @@ func TestPlaceAddsOnlyWhatIsMissing(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			for range 2 { // the API server may call again
 				warnings := strings.Join(place(&pod, []network{nad, nad}), "\n")
 				if diff := cmp.Diff(want, pod); diff != "" {

@@ -51,11 +51,13 @@ func TestPodGoesOnlyToNodesWithARange(t *testing.T) {
 		return fmt.Sprintf(`{kind: Pod, metadata: {name: %s, labels: {kubevirt.io/created-by: %s},
   annotations: {k8s.v1.cni.cncf.io/network-status: '[{"name":"default/data","ips":["%s"]}]'}}, status: {phase: %s}}`, name, vmi, ip, phase)
 	}
+
 	r := newRig(t, node(""), `{kind: NetworkAttachmentDefinition, metadata: {name: data}, spec: {config: '`+zoned(a, b)+`'}}`,
 		launcher("source", "vmi", "10.2.0.9", "Running"), launcher("ended", "vmi", "10.1.0.9", "Succeeded"), launcher("other", "vmi2", "10.1.0.8", "Running"))
 	if got := r.admit("data", ""); !strings.Contains(got, "key:zone operator:In values:[a b]") {
 		t.Errorf("the webhook answers %s, want affinity to zones a and b", got)
 	}
+
 	var many []string
 	for i := range maxTerms + 1 {
 		many = append(many, fmt.Sprintf(`"zone":"a","rack":"%d"`, i))

@@ -215,6 +215,7 @@ func TestValidateHugeInvalidNAD(t *testing.T) {
 				Kind:      metav1.GroupVersionKind{Group: "k8s.cni.cncf.io", Kind: "NetworkAttachmentDefinition"},
 				Object:    runtime.RawExtension{Raw: object},
 			}
+
 			var before, after goruntime.MemStats
 			goruntime.ReadMemStats(&before)
 			v, err := webhook.Validate(request, webhook.Kinds{Pods: true, Claims: true})
@@ -222,6 +223,7 @@ func TestValidateHugeInvalidNAD(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			if n := len(v.Errors); n == 0 || n > netconf.MaxFaults+1 {
 				t.Errorf("got %d errors", n)
 			}

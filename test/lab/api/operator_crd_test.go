@@ -55,8 +55,10 @@ func TestOperatorNewerDefinition(t *testing.T) {
 		}
 		return err
 	})
+
 	w.node("n1", nil)
 	before := specText(t, w.make(w.nodes, nodeConfigKind, "n1", hand))
+
 	o := drive(t)
 	w.config("c", "")
 	w.want("n1", "c c")
@@ -74,10 +76,12 @@ func TestOperatorNewerDefinition(t *testing.T) {
 		}
 	}
 	unknown(true)
+
 	w.patch(w.nodes, "n1", `{"spec":{"pools":[{"name":"edited"}]}}`)
 	w.want("n1", "c c")
 	unknown(true)
 	w.quiet(o)
+
 	w.delete(w.configs, "c")
 	w.want("n1", "hand hand")
 	object, err := w.nodes.Get(t.Context(), "n1", metav1.GetOptions{})
@@ -113,8 +117,10 @@ func TestOperatorDefinitionGone(t *testing.T) {
 	w.node("n20", map[string]string{"role": "x"}) // has no CiliumNode yet
 	lab.Apply(t, "{apiVersion: cilium.io/v2, kind: CiliumNode, metadata: {name: alone, labels: {role: x}}}")
 	w.config("c", "{matchLabels: {role: x}}")
+
 	o := drive(t, "--look=1s")
 	w.want(append(want, "alone", "c c", "n20", "none")...)
+
 	uids := func() map[string]string {
 		list, err := w.nodes.List(t.Context(), metav1.ListOptions{})
 		if err != nil {
@@ -128,6 +134,7 @@ func TestOperatorDefinitionGone(t *testing.T) {
 	}
 	before := uids()
 	deleted := o.metric("weft_operator_writes_total", `"delete"`)
+
 	kubectl(t, "delete", "crd", "ciliumnodes.cilium.io")
 	w.want("n20", "c c", "alone", "none") // nodes are core Nodes
 	after := uids()
@@ -139,6 +146,7 @@ func TestOperatorDefinitionGone(t *testing.T) {
 	if n := o.metric("weft_operator_writes_total", `"delete"`) - deleted; n != 1 {
 		t.Errorf("%v were deleted", n)
 	}
+
 	// A single deleted node loses its config too.
 	w.deleteNode("n03")
 	w.want("n03", "none")

@@ -191,6 +191,7 @@ func TestOperatorRestart(t *testing.T) {
 		w.config(fmt.Sprint("c", i), fmt.Sprintf("{matchLabels: {role: %q}}", fmt.Sprint(i)))
 	}
 	w.make(w.nodes, nodeConfigKind, "n005", `{pools: [{name: hand}]}`)
+
 	made := func() int {
 		list, err := w.nodes.List(t.Context(), metav1.ListOptions{})
 		if err != nil {
@@ -208,9 +209,11 @@ func TestOperatorRestart(t *testing.T) {
 		})
 		o.end(syscall.SIGKILL)
 	}
+
 	o := drive(t)
 	w.want(want...)
 	w.quiet(o)
+
 	o.end(syscall.SIGTERM)
 	o = drive(t)
 	inTime(t, "it looks at every configuration", func() error {
@@ -223,6 +226,7 @@ func TestOperatorRestart(t *testing.T) {
 	if n := o.metric("weft_operator_writes_total", ""); n != 0 {
 		t.Errorf("%v writes where all was right", n)
 	}
+
 	// Killed while nodes change and while they are deleted.
 	for i := range nodes {
 		w.node(fmt.Sprintf("n%03d", i), map[string]string{"role": "none"})
@@ -346,6 +350,7 @@ func TestOperatorFlips(t *testing.T) {
 	if os.Getenv("WEFT_E2E_FULL") != "" {
 		flips = 10000
 	}
+
 	w := newOperatorWorld(t)
 	roles := map[string]string{}
 	for i := range nodes + 1 {
@@ -357,12 +362,14 @@ func TestOperatorFlips(t *testing.T) {
 		w.config(c, fmt.Sprintf("{matchLabels: {role: %s}}", c))
 	}
 	still := fmt.Sprintf("n%02d", nodes)
+
 	o := drive(t)
 	w.want(still, "a a")
 	before, err := w.nodes.Get(t.Context(), still, metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	random := rand.New(rand.NewPCG(1, 2))
 	start := time.Now()
 	for range flips {
@@ -378,6 +385,7 @@ func TestOperatorFlips(t *testing.T) {
 		w.want(name, want)
 	}
 	t.Logf("%d consecutive flips converged in %s; %v writes", flips, time.Since(start).Round(time.Second), o.metric("weft_operator_writes_total", ""))
+
 	after, err := w.nodes.Get(t.Context(), still, metav1.GetOptions{})
 	if err != nil || after.GetResourceVersion() != before.GetResourceVersion() {
 		t.Errorf("%s was written: %v", still, err)

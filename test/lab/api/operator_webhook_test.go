@@ -47,6 +47,7 @@ func newWebhookRig(t *testing.T) *webhookRig {
 	}
 	r := &webhookRig{t: t, kube: kube, namespace: lab.Namespace(t), kubeconfig: operatorKubeconfig(t, cp.InsideURL())}
 	r.networks = nads(t, r.namespace)
+
 	shipped, err := os.ReadFile(filepath.Join(cp.Root(), "deploy", "operator", "webhook.yaml"))
 	if err != nil {
 		t.Fatal(err)
@@ -63,6 +64,7 @@ func newWebhookRig(t *testing.T) *webhookRig {
 		}
 	})
 	r.addPods(cp)
+
 	service, err := kube.CoreV1().Services("kube-system").Get(t.Context(), "weft-operator", metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -197,6 +199,7 @@ func TestWebhookVerdictsReachKubectl(t *testing.T) {
 		_, err := lab.Cluster(t).Kubectl(t.Context(), "---\n"+object, append(args, "--namespace="+r.namespace, "--warnings-as-errors")...)
 		return err
 	}
+
 	if err := kubectl(fmt.Sprintf(head+"ResourceClaimTemplate, spec: {spec: "+two+"}}", "vlan: 5000"), "create", "--filename=-"); err != nil {
 		t.Fatal(err)
 	}
@@ -205,6 +208,7 @@ func TestWebhookVerdictsReachKubectl(t *testing.T) {
 	if err := kubectl("", "label", "resourceclaimtemplate/a", "a=b"); err != nil {
 		t.Errorf("label a stored invalid template: %v", err)
 	}
+
 	for _, c := range []struct{ object, keys, want string }{
 		{nad, `"type":"weft-ipam","range":"10.0.0.0/24"`, ""},
 		{nad, `"type":"weft-ipam","range":"10.0.0.0/33"`, "[invalid-ipam]"},

@@ -70,6 +70,7 @@ func TestHash(t *testing.T) {
 	write("go.mod", "module m\n")
 	r := recipe{name: "set", module: dir}
 	seen := map[string]string{}
+
 	check := func(what string, r recipe, fresh bool) {
 		t.Helper()
 		hash, err := r.hash()
@@ -81,6 +82,7 @@ func TestHash(t *testing.T) {
 		}
 		seen[hash] = what
 	}
+
 	check("a module", r, true)
 	write("README.md", "text")
 	check("a README", r, false)

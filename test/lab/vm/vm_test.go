@@ -53,6 +53,7 @@ func TestMachine(t *testing.T) {
 		t.Fatal(err)
 	}
 	share := t.TempDir()
+
 	r, out, err := boot(t, vm.Options{
 		VFs:   2,
 		PFs:   2,
@@ -64,6 +65,7 @@ func TestMachine(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if diff := cmp.Diff(vm.Result{Status: 7, Statuses: []int{0, 0, 7, 3, 137}}, r); diff != "" {
 		t.Errorf("result (-want +got):\n%s", diff)
 	}
@@ -125,6 +127,7 @@ func TestOwnerIsKilled(t *testing.T) {
 	if err := vm.CheckQEMU(t.Context()); err != nil {
 		binaries.SkipMissing(t, "QEMU", err)
 	}
+
 	owner := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestOwnerIsKilled$")
 	tmp := t.TempDir()
 	owner.Env = append(os.Environ(), ownerEnv+"=1", "TMPDIR="+tmp)
@@ -144,6 +147,7 @@ func TestOwnerIsKilled(t *testing.T) {
 		}
 		return nil
 	})
+
 	if err := owner.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}

@@ -77,6 +77,7 @@ func TestMatches(t *testing.T) {
 	free := vf2()
 	free.Driver, free.KernelIfaceName = "", ""
 	one := func(value string) []string { return []string{"other", value} }
+
 	tests := []struct {
 		name   string
 		dev    Device
@@ -108,6 +109,7 @@ func TestMatches(t *testing.T) {
 		}, true},
 		{"all but one", vf2(), &v2alpha1.DeviceFilter{IfNames: one("ens1f0v0"), PFNames: one("x")}, false},
 	}
+
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			if got := test.dev.Matches(test.filter); got != test.want {
@@ -205,6 +207,7 @@ func TestRestoreDevice(t *testing.T) {
 		{name: "no JSON", text: `{"Addr":`, says: "read VF"},
 		{name: "empty", text: ``, says: "read VF"},
 	}
+
 	m := new(Manager)
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {

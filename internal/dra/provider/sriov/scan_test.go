@@ -28,6 +28,7 @@ func sysfs(t testing.TB, pfs int) string {
 	}
 	must(os.MkdirAll(bus, 0o755))
 	must(os.MkdirAll(driver, 0o755))
+
 	function := func(pf int, addr, name, device string) string {
 		dir := filepath.Join(root, "devices", fmt.Sprintf("pci0000:%02x", pf), addr)
 		must(os.MkdirAll(filepath.Join(dir, "net", name), 0o755))
@@ -41,6 +42,7 @@ func sysfs(t testing.TB, pfs int) string {
 		must(os.Symlink(filepath.Join("../../../devices", fmt.Sprintf("pci0000:%02x", pf), addr), filepath.Join(bus, addr)))
 		return dir
 	}
+
 	for pf := range pfs {
 		pfAddr := fmt.Sprintf("0000:%02x:00.0", pf)
 		dir := function(pf, pfAddr, fmt.Sprintf("ens%df0", pf), "0x101d")

@@ -16,6 +16,7 @@ import (
 // A selected reboot test always gets its second boot.
 func TestRounds(t *testing.T) {
 	both := []suite{{pkg: "new"}, {pkg: "twice", old: true, reboot: "TestReboot"}}
+
 	for name, c := range map[string]struct {
 		chosen          []suite
 		kernel, pattern string
