@@ -61,7 +61,8 @@ func (c *Client) CreateEvent(ctx context.Context, e *Event) error {
 	namespace := cmp.Or(e.About.Namespace, "default")
 	name := e.Name()
 	at := e.Time.UTC().Format(time.RFC3339)
-	err := c.Do(ctx, Request{Method: http.MethodPost,
+	err := c.Do(ctx, Request{
+		Method:    http.MethodPost,
 		Resource:  Events(),
 		Namespace: namespace,
 		Name:      name,
@@ -71,7 +72,8 @@ func (c *Client) CreateEvent(ctx context.Context, e *Event) error {
 			"involvedObject": e.About, "type": e.Type, "reason": e.Reason, "message": errtext.Truncate(e.Message, maxMessage, ""),
 			"source":         map[string]any{"component": "weft", "host": e.Host},
 			"firstTimestamp": at, "lastTimestamp": at, "count": 1,
-		}}, nil)
+		},
+	}, nil)
 	if Code(err) == http.StatusConflict {
 		return nil
 	}
