@@ -81,6 +81,7 @@ func New(tb testing.TB, mode Mode) *Rig {
 		Path: weft + ":" + binaries.Delegate(tb, Delegates()...),
 		Conf: map[string]json.RawMessage{},
 	}
+
 	r.Netns = r.At("netns")
 	r.Write("netns", "")
 	for _, dir := range []string{"hold", "manifests"} {
@@ -88,6 +89,7 @@ func New(tb testing.TB, mode Mode) *Rig {
 			tb.Fatal(err)
 		}
 	}
+
 	r.Set(`{"cniVersion":"1.0.0","name":"m","type":"weft-cni","stateDir":"$DIR/state","cniDir":"$DIR/multus",
 		"binDir":"$DIR/nobin","confDir":"$DIR/conf","deviceInfoDir":"$DIR/devinfo","kubeletDir":"$DIR/kubelet",
 		"delegates":[{"cniVersion":"1.0.0","name":"defnet","type":"pa"}]}`)

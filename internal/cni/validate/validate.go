@@ -57,6 +57,7 @@ func Network(ref plan.NADRef, nad plan.NAD, node Node) []rule.Finding {
 	if len(found) > 0 {
 		return found // no pod can name it
 	}
+
 	in := input(node.Conf, &plan.Pod{
 		Namespace:   ref.Namespace,
 		Name:        "any",
@@ -72,6 +73,7 @@ func Network(ref plan.NADRef, nad plan.NAD, node Node) []rule.Finding {
 			in.Files[need] = node.Read(need)
 		}
 	}
+
 	pod := PodObject(in.Pod.Namespace, in.Pod.Name)
 	warnings := Warnings(in, append(out.Warnings, checkNamespaces(object, nad.Rules)...))
 	return slices.DeleteFunc(Findings(warnings, err), func(f rule.Finding) bool { return f.Object == pod })

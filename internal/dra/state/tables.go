@@ -60,6 +60,7 @@ func newTables() (tables, error) {
 		byPod:    secondary("pod-uid", func(a device.Allocation) types.UID { return a.PodUID }),
 		byDevice: secondary("device-name", func(a device.Allocation) string { return a.DeviceName }),
 	}
+
 	var err error
 	if t.devices, err = statedb.NewTableAny(t.db, DevicesTable, deviceHeader, deviceCells, t.byName); err != nil {
 		return t, fmt.Errorf("create table: %w", err)

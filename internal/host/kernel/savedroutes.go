@@ -84,6 +84,7 @@ func (r Route) save() SavedRoute {
 		Features:   k.Features,
 		Congestion: k.Congctl,
 	}
+
 	for i, h := range r.Hops {
 		hop := SavedHop{Link: h.Link, Gateway: h.Gateway, OnLink: k.Flags&unix.RTNH_F_ONLINK != 0}
 		if len(k.MultiPath) > 0 {

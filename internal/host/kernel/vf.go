@@ -182,6 +182,7 @@ func (v *VF) decode(kind uint16, data []byte) {
 		}
 		return nil
 	}
+
 	switch kind {
 	case nl.IFLA_VF_MAC:
 		v.ID = word(0)

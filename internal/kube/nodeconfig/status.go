@@ -44,6 +44,7 @@ func (f *Follower) SetStatus(ctx context.Context, of *v2alpha1.CiliumNetworkDriv
 	defer cancel()
 	f.writing.Lock()
 	defer f.writing.Unlock()
+
 	f.mu.Lock()
 	now := f.current
 	noConditions := f.noConditions
@@ -51,6 +52,7 @@ func (f *Follower) SetStatus(ctx context.Context, of *v2alpha1.CiliumNetworkDriv
 	if now == nil || now.UID != of.UID {
 		return nil
 	}
+
 	if f.reportedUID != string(of.UID) { // a previous process emitted the events for stored conditions
 		f.reported = now.Status.Conditions
 		f.reportedUID = string(of.UID)

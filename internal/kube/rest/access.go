@@ -38,6 +38,7 @@ func (c *Client) Allowed(ctx context.Context, a Access, user string, groups ...s
 		spec["user"] = user
 		spec["groups"] = groups
 	}
+
 	r := call{
 		verb:        "create",
 		object:      kind + " of " + a.String(),
@@ -49,6 +50,7 @@ func (c *Client) Allowed(ctx context.Context, a Access, user string, groups ...s
 	if r.body, err = json.Marshal(map[string]any{"apiVersion": "authorization.k8s.io/v1", "kind": kind, "spec": spec}); err != nil {
 		return false, c.failed(r, nil, fmt.Errorf("encode review: %w", err))
 	}
+
 	var answer struct {
 		Status *struct {
 			Allowed bool `json:"allowed"`

@@ -62,6 +62,7 @@ func (r *Reporter) trackTaps(ctx context.Context, key string, vmi *v1.VirtualMac
 		return
 	}
 	wanted := tappedNICs(vmi, eval)
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for nic, l := range vm.listeners {
@@ -85,6 +86,7 @@ func (r *Reporter) trackTaps(ctx context.Context, key string, vmi *v1.VirtualMac
 		vm.listeners[nic] = listener{l, stop}
 		running.Go(func() { l.Run(ctx) })
 	}
+
 	if slices.ContainsFunc(eval.Interfaces, func(i snapshot.Interface) bool { return len(i.Observed) > 1 }) {
 		r.queue.AddAfter(key, expiryPoll)
 	}

@@ -51,6 +51,7 @@ func (m *VM) ReportStatus() v1alpha1.ReportStatus {
 			}
 		}),
 	}
+
 	shrink(&s)
 	return s
 }
@@ -127,6 +128,7 @@ func FromReport(r *v1alpha1.VMINetworkReport) *VM {
 			}, convert(i.Values, value), convert(i.Rejected, value), i.ObservedAddresses}
 		}),
 	}
+
 	if owner := metav1.GetControllerOf(r); owner != nil {
 		m.UID = string(owner.UID)
 	}

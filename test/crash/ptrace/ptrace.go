@@ -127,6 +127,7 @@ func run(ctx context.Context, c Command) (Outcome, error) {
 		return Outcome{}, fmt.Errorf("start traced: %w", err)
 	}
 	defer p.Release()
+
 	t := &tracer{
 		Command: c,
 		process: p,
@@ -140,6 +141,7 @@ func run(ctx context.Context, c Command) (Outcome, error) {
 		t.stall = time.AfterFunc(c.Stall, t.kill)
 		defer t.stall.Stop()
 	}
+
 	if err := t.follow(); err != nil {
 		t.kill()
 		return t.out, fmt.Errorf("trace %s: %w", c.Path, err)

@@ -169,12 +169,14 @@ func (o Options) initrd(path string, base baseImage) error {
 	if _, err := io.Copy(file, in); err != nil {
 		return err
 	}
+
 	w := bufio.NewWriter(file)
 	a := newArchive(w)
 	a.dir("/test")
 	for _, to := range slices.Sorted(maps.Keys(o.Files)) {
 		a.copy(to, o.Files[to])
 	}
+
 	text, err := json.Marshal(bootconfig.Config{
 		Modules:  base.modules,
 		VFs:      o.VFs,

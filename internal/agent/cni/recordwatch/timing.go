@@ -67,6 +67,7 @@ func (st *stopwatch) lap(s *Sandbox, p journal.Phase) []Timing {
 		return st.lapCall(s, p)
 	}
 	st.waited += waited(p)
+
 	var out []Timing
 	switch p.Phase {
 	case journal.Attempting:

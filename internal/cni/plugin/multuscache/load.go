@@ -260,6 +260,7 @@ func resultNames(root *os.Root, containerID string) ([]string, error) {
 func addResults(known []Attachment, root *os.Root, containerID, ifName string) ([]Attachment, error) {
 	names, err := resultNames(root, containerID)
 	errs := []error{err}
+
 	var found []Attachment
 	for _, name := range names {
 		f, ok := readResultFile(root, name)
@@ -285,6 +286,7 @@ func addResults(known []Attachment, root *os.Root, containerID, ifName string) (
 			found = append(found, a)
 		}
 	}
+
 	slices.SortStableFunc(found, func(a, b Attachment) int {
 		return cmp.Or(cmp.Compare(len(a.IfName), len(b.IfName)), strings.Compare(a.IfName, b.IfName))
 	})

@@ -77,6 +77,7 @@ func Parse(data []byte) ([]Entry, error) {
 	if err := json.Unmarshal(data, &raws); err != nil {
 		return nil, fmt.Errorf("read cache file: %w", err)
 	}
+
 	var entries []Entry
 	var errs []error
 	for i, raw := range raws {
