@@ -261,8 +261,11 @@ func TestAdapterSurvivesUnreadableSource(t *testing.T) {
 	v.nic("default", mac(1))
 	v.corruptCache("default")
 	_, ours := v.merge() // fails the test on an error
-	if len(ours) != 1 || ours[0].MAC != mac(1) || len(v.warnings) != 1 || v.warnings[0].Code != vmistatus.SourceUnreadable {
-		t.Errorf("got %+v with warnings %v, want the NIC and one source-unreadable warning", ours, v.warnings)
+	if len(ours) != 1 || ours[0].MAC != mac(1) {
+		t.Errorf("got %+v, want only the NIC", ours)
+	}
+	if len(v.warnings) != 1 || v.warnings[0].Code != vmistatus.SourceUnreadable {
+		t.Errorf("got the warnings %v, want one of an unreadable source", v.warnings)
 	}
 }
 

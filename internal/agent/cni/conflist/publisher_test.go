@@ -103,12 +103,11 @@ func (n *node) own() conflist.Published {
 func (n *node) want(st conflist.Status, file, primary string, primaryErr error) {
 	n.Helper()
 	p := n.own()
-	if string(p.Primary) != primary || p.PrimaryConf != n.at(file) {
-		n.Errorf("published %q of %s, want %q of %s", p.Primary, p.PrimaryConf, primary, file)
-	}
-	if !st.Published || st.Err != nil || !errors.Is(st.PrimaryErr, primaryErr) || primaryErr == nil && st.PrimaryErr != nil {
-		n.Errorf("status %+v, want primary error %v", st, primaryErr)
-	}
+	assert.Equal(n, primary, string(p.Primary))
+	assert.Equal(n, n.at(file), p.PrimaryConf)
+	assert.True(n, st.Published, "status %+v", st)
+	assert.NoError(n, st.Err)
+	assert.ErrorIs(n, st.PrimaryErr, primaryErr) // nil matches only nil
 }
 
 func (n *node) absent() {
