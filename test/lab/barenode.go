@@ -49,7 +49,8 @@ func (cp *ControlPlane) StartBareNode(ctx context.Context, o BareOptions) (*Bare
 	}
 
 	config := cp.Config()
-	config.QPS, config.ContentType = -1, runtime.ContentTypeProtobuf
+	config.QPS = -1
+	config.ContentType = runtime.ContentTypeProtobuf
 	client, err := kubernetes.NewForConfig(config)
 	if err != nil {
 		return nil, err

@@ -98,6 +98,7 @@ func (n *modelNode) start() {
 	if n.rows, err = state.New(log, device.SRIOV); err != nil {
 		n.t.Fatal(err)
 	}
+
 	n.managers = map[device.ManagerType]device.Manager{device.SRIOV: sriov.New(sriov.Config{Kernel: n.kernel, Log: log})}
 	n.handover, err = handover.New(handover.Config{
 		StateDir: n.dir,
@@ -109,6 +110,7 @@ func (n *modelNode) start() {
 	if err != nil {
 		n.t.Fatal(err)
 	}
+
 	n.claims, err = New(Config{
 		Pools:    plainPools{},
 		Node:     node,
@@ -125,6 +127,7 @@ func (n *modelNode) start() {
 	if err != nil {
 		n.t.Fatal(err)
 	}
+
 	n.handover.Connect(n.claims)
 	n.scan()
 	// Injected failures are retried later.

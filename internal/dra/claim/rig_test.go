@@ -424,11 +424,13 @@ func (r *rig) open(t testing.TB) {
 	if r.rows, err = state.New(log, device.SRIOV); err != nil {
 		t.Fatal(err)
 	}
+
 	var found []device.Device
 	for i := range vfs {
 		found = append(found, vf(i))
 	}
 	r.rows.OnDevices(device.SRIOV)(found)
+
 	r.Claims, err = New(Config{
 		Pools:    plainPools{},
 		Node:     node,
@@ -445,6 +447,7 @@ func (r *rig) open(t testing.TB) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	claims := r.Claims
 	t.Cleanup(func() { _ = claims.Close() })
 }

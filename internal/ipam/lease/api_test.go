@@ -150,14 +150,14 @@ func TestOnlyAnAnswerAboutTheObjectCountsAsAnotherWritersChange(t *testing.T) {
 		want   error // nil for none of the Store's errors
 		cause  cause.ID
 	}{
-		"address is taken":       {create, http.StatusConflict, "AlreadyExists", ErrExists, ""},
-		"lease has changed":      {update, http.StatusConflict, "Conflict", ErrConflict, ""},
-		"lease is gone":          {update, http.StatusNotFound, "NotFound", ErrMissing, ""},
-		"update is forbidden":    {update, http.StatusForbidden, "Forbidden", nil, ""},
-		"quota has changed":      {createClaim, http.StatusConflict, "Conflict", nil, ""},
-		"create without the CRD": {create, http.StatusNotFound, "NotFound", nil, cause.IPAMDisabled},
-		"list without the CRD":   {list, http.StatusNotFound, "NotFound", nil, cause.IPAMDisabled},
-		"claim without its CRD":  {createClaim, http.StatusNotFound, "NotFound", nil, cause.IPAMClaimUnusable},
+		"address is taken":       {send: create, code: http.StatusConflict, reason: "AlreadyExists", want: ErrExists},
+		"lease has changed":      {send: update, code: http.StatusConflict, reason: "Conflict", want: ErrConflict},
+		"lease is gone":          {send: update, code: http.StatusNotFound, reason: "NotFound", want: ErrMissing},
+		"update is forbidden":    {send: update, code: http.StatusForbidden, reason: "Forbidden"},
+		"quota has changed":      {send: createClaim, code: http.StatusConflict, reason: "Conflict"},
+		"create without the CRD": {send: create, code: http.StatusNotFound, reason: "NotFound", cause: cause.IPAMDisabled},
+		"list without the CRD":   {send: list, code: http.StatusNotFound, reason: "NotFound", cause: cause.IPAMDisabled},
+		"claim without its CRD":  {send: createClaim, code: http.StatusNotFound, reason: "NotFound", cause: cause.IPAMClaimUnusable},
 	} {
 		t.Run(name, func(t *testing.T) {
 			server := &brokenServer{code: tt.code, body: `{"kind":"Status","reason":"` + tt.reason + `"}`}

@@ -81,7 +81,8 @@ func (c *chaos) change() { c.draw("changes", changes()).apply(c) }
 
 // beginChange applies a change, and returns when the kernel shows its first effect.
 func (c *chaos) beginChange() {
-	before, jobs := c.sandboxes(), c.jobs
+	before := c.sandboxes()
+	jobs := c.jobs
 	c.change()
 	c.await("the change to begin", func(now []audit.Sandbox) error {
 		// A Job's pods may come and go between two readings.
@@ -117,7 +118,8 @@ func (c *chaos) editTemplate() {
 }
 
 func (c *chaos) deletePod() {
-	pod, grace := c.anyPod(pick(c, c.workloads...)), pick[int64](c, 0, 30)
+	pod := c.anyPod(pick(c, c.workloads...))
+	grace := pick[int64](c, 0, 30)
 	c.note("delete %s on %s with a grace period of %d s", pod.Name, pod.Spec.NodeName, grace)
 	c.must(c.kube.CoreV1().Pods(c.ns).Delete(c.t.Context(), pod.Name, metav1.DeleteOptions{GracePeriodSeconds: &grace}))
 }
@@ -141,7 +143,8 @@ func (c *chaos) toggle(pod *corev1.Pod, network string) {
 // restartAgent replaces an agent's pod, sometimes after SIGKILL. Waiting for the kubelet to restart the
 // container instead would take ever longer.
 func (c *chaos) restartAgent() {
-	r, kill := c.at(pick(c, c.cp.Nodes()...)), pick(c, false, true)
+	r := c.at(pick(c, c.cp.Nodes()...))
+	kill := pick(c, false, true)
 	c.beginChange()
 	c.note("restart the agent on %s (SIGKILL: %t)", r.node.Name, kill)
 	if kill {
@@ -163,7 +166,8 @@ func (c *chaos) agentOutage() {
 }
 
 func (c *chaos) restartOnNode(process string) {
-	n, signal := pick(c, c.cp.Nodes()...), pick(c, syscall.SIGTERM, syscall.SIGKILL)
+	n := pick(c, c.cp.Nodes()...)
+	signal := pick(c, syscall.SIGTERM, syscall.SIGKILL)
 	c.beginChange()
 	c.note("restart %s on %s (%s)", process, n.Name, signal)
 	c.must(n.End(c.t.Context(), process, signal))
@@ -205,9 +209,11 @@ func (c *chaos) moveRange() {
 // changeSpace first switches the host-local network to weft-ipam, and later changes a network_name. New
 // pods follow, which get the running pods' addresses unless those are leased in the new space.
 func (c *chaos) changeSpace() {
-	n, w := c.network("legacy"), c.workloads[2]
+	n := c.network("legacy")
+	w := c.workloads[2]
 	if n.Leased {
-		n, w = pick(c, c.networks[:2]...), c.workloads[0]
+		n = pick(c, c.networks[:2]...)
+		w = c.workloads[0]
 		n.Space = pickOther(c, n.Space, "", "vlan10", "vlan20")
 		c.note("set the network_name of %s to %q", n.Name, n.Space)
 	} else {
@@ -223,7 +229,8 @@ func (c *chaos) changeSpace() {
 
 // recreateNAD deletes a NAD under running pods, and hot-plugs it before it returns.
 func (c *chaos) recreateNAD() {
-	n, pod := c.network("extra"), c.anyPod(pick(c, c.workloads...))
+	n := c.network("extra")
+	pod := c.anyPod(pick(c, c.workloads...))
 	c.note("delete the NAD %s", n.Name)
 	c.deleteNAD(n.Name)
 	c.toggle(pod, n.Name)

@@ -225,7 +225,8 @@ func (c *chaos) deleteJobs() {
 func (c *chaos) deleteWorkloads() {
 	c.steps = append(c.steps, "delete all workloads")
 	c.kubectl("delete", "deployments,statefulsets,jobs", "--all")
-	c.workloads, c.jobs = nil, 0
+	c.workloads = nil
+	c.jobs = 0
 	c.await("all leases and claims to be deleted", func([]audit.Sandbox) error {
 		o, err := audit.ReadObjects(c.t.Context(), c.kube, c.ns)
 		if err == nil && len(o.Pods)+len(o.Leases)+len(o.Claims) > 0 {
@@ -241,6 +242,7 @@ func (c *chaos) settled() error {
 	if err != nil {
 		return err
 	}
+
 	missing := map[string]int{}
 	for _, w := range c.workloads {
 		missing[w.name+"/"+strconv.Itoa(w.revision)] = w.replicas
@@ -264,6 +266,7 @@ func (c *chaos) settled() error {
 			return fmt.Errorf("%s is %d pods short", revision, n)
 		}
 	}
+
 	if c.jobs == 0 {
 		return nil
 	}

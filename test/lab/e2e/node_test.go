@@ -335,6 +335,7 @@ func (r *rig) leftovers(living ...*corev1.Pod) error {
 	if err != nil {
 		return err
 	}
+
 	left := []string{}
 	namespaces := map[string]bool{}
 	for line := range strings.Lines(out) {
@@ -358,6 +359,7 @@ func (r *rig) leftovers(living ...*corev1.Pod) error {
 			left = append(left, strayLinks(r.t, rest, len(living))...)
 		}
 	}
+
 	if len(namespaces) > len(living) {
 		left = append(left, fmt.Sprintf("netns: %d for %d pods: %v", len(namespaces), len(living), namespaces))
 	}

@@ -84,7 +84,8 @@ func upgradeWithNetworks(base *rig, old build.Release) {
 func upgradeWithClaims(base *rig, old build.Release) {
 	t := base.t
 	base.installRelease(old, "--set=networkDriver.enabled=true")
-	vm, own := base.startMachine(exampleNode), base.node
+	vm := base.startMachine(exampleNode)
+	own := base.node
 	defer func() { base.node = own }()
 	base.node = vm.machine
 	t.Cleanup(func() {
@@ -231,6 +232,7 @@ func (r upgradeRig) changeVersion(args ...string) {
 	resident := "before-" + args[0]
 	r.create(resident, r.networks, r.options...)
 	before := r.snapshot(resident)
+
 	r.applyChartCRDs(r.currentChart()) // a rollback keeps them
 	helm := make(chan error, 1)
 	go func() { helm <- r.helmAndWait(args...) }()
@@ -243,12 +245,14 @@ func (r upgradeRig) changeVersion(args ...string) {
 		r.t.Fatal(err)
 	}
 	r.churnUntil(loops, func() bool { return r.rolledOut() == nil })
+
 	total := 0
 	for _, l := range loops {
 		l.last = l.created + 1 // one pod that sees only the new version
 		total += l.last
 	}
 	r.churnUntil(loops, func() bool { return !slices.ContainsFunc(loops, func(l *podLoop) bool { return !l.done }) })
+
 	if diff := cmp.Diff(before, r.snapshot(resident)); diff != "" {
 		r.t.Errorf("helm %s changed a running pod (-before +after):\n%s", args[0], diff)
 	}
