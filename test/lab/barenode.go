@@ -90,12 +90,13 @@ func (n *BareNode) makeBareRoot(ctx context.Context, o BareOptions) error {
 		return err
 	}
 	root := box.Root{
-		Hostname: n.Name, Size: "4g",
-		Memory: []string{"/run", "/tmp"},
-		Fresh:  []string{"/etc/cni", "/opt/cni", "/var/lib/cni", "/var/lib/kubelet", "/var/lib/weft", "/etc/kubernetes", nodeLab, nodeBin},
-		Bind:   map[string]string{nodeLog: n.Logs},
-		Copy:   map[string]string{},
-		Write:  map[string][]byte{BareKubeconfig: admin, PrimaryConf: network},
+		Hostname: n.Name,
+		Size:     "4g",
+		Memory:   []string{"/run", "/tmp"},
+		Fresh:    []string{"/etc/cni", "/opt/cni", "/var/lib/cni", "/var/lib/kubelet", "/var/lib/weft", "/etc/kubernetes", nodeLab, nodeBin},
+		Bind:     map[string]string{nodeLog: n.Logs},
+		Copy:     map[string]string{},
+		Write:    map[string][]byte{BareKubeconfig: admin, PrimaryConf: network},
 	}
 	for _, e := range entries {
 		root.Copy[path.Join(pluginDir, e.Name())] = plugins.Path(e.Name())

@@ -230,8 +230,10 @@ func TestAdoptedClaimKeepsCiliumsLogicalPool(t *testing.T) {
 	claim := basicClaim()
 	claim.Status.Allocation.Devices.Results[0].Pool = node
 	claim.Status.Devices = []resourceapi.AllocatedDeviceStatus{{
-		Driver: driver, Pool: node, Device: vfName(0),
-		Data: rawExtension(`{"Manager":"sr-iov","Dev":{"Addr":"0000:03:00.2"},"Config":{"vlan":1001},"LogicalPool":"fast","ConsumedCapacity":null}`),
+		Driver: driver,
+		Pool:   node,
+		Device: vfName(0),
+		Data:   rawExtension(`{"Manager":"sr-iov","Dev":{"Addr":"0000:03:00.2"},"Config":{"vlan":1001},"LogicalPool":"fast","ConsumedCapacity":null}`),
 	}}
 	r.api.add(claim)
 	r.start(t)

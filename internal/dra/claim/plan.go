@@ -177,8 +177,9 @@ func consumer(claim *resourceapi.ResourceClaim) (types.UID, error) {
 		}
 	}
 	return "", &Error{
-		Claim: types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name},
-		Field: "status.reservedFor", Reason: "the claim is not reserved for any pod",
+		Claim:  types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name},
+		Field:  "status.reservedFor",
+		Reason: "the claim is not reserved for any pod",
 	}
 }
 

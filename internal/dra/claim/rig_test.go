@@ -464,7 +464,10 @@ func newClaim(name, pod string, config map[string]string, devices ...int) *resou
 	for i, d := range devices {
 		request := fmt.Sprintf("net%d", i)
 		c.Status.Allocation.Devices.Results = append(c.Status.Allocation.Devices.Results, resourceapi.DeviceRequestAllocationResult{
-			Request: request, Driver: driver, Pool: node + "/sriov-pool", Device: vfName(d),
+			Request: request,
+			Driver:  driver,
+			Pool:    node + "/sriov-pool",
+			Device:  vfName(d),
 		})
 		if text := config[request]; text != "" {
 			addConfig(c, resourceapi.AllocationConfigSourceClaim, driver, text, request)
@@ -475,9 +478,11 @@ func newClaim(name, pod string, config map[string]string, devices ...int) *resou
 
 func addConfig(c *resourceapi.ResourceClaim, source resourceapi.AllocationConfigSource, driver, text string, requests ...string) {
 	c.Status.Allocation.Devices.Config = append(c.Status.Allocation.Devices.Config, resourceapi.DeviceAllocationConfiguration{
-		Source: source, Requests: requests,
+		Source:   source,
+		Requests: requests,
 		DeviceConfiguration: resourceapi.DeviceConfiguration{Opaque: &resourceapi.OpaqueDeviceConfiguration{
-			Driver: driver, Parameters: runtime.RawExtension{Raw: []byte(text)},
+			Driver:     driver,
+			Parameters: runtime.RawExtension{Raw: []byte(text)},
 		}},
 	})
 }

@@ -204,7 +204,9 @@ func TestAddresses(t *testing.T) {
 		must(t, tn.attach(t, ns))
 		expectText(t, tn.kernel.Snapshot()["link /run/netns/s1 net1"], "addrs=[192.0.2.10/24 2001:db8::10/64]")
 		expect(t, "networkData", &resourceapi.NetworkDeviceData{
-			InterfaceName: "net1", HardwareAddress: "02:00:00:00:00:07", IPs: []string{"192.0.2.10/24", "2001:db8::10/64"},
+			InterfaceName:   "net1",
+			HardwareAddress: "02:00:00:00:00:07",
+			IPs:             []string{"192.0.2.10/24", "2001:db8::10/64"},
 		}, tn.api.devices(c)[0].NetworkData)
 		tn.moveVF(t, ns, tn.kernel.AddNamespace("/run/netns/inner"))
 		if err := tn.attach(t, ns); !errors.Is(err, handover.ErrLinkLeft) {

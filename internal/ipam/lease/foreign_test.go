@@ -29,7 +29,8 @@ type prober struct {
 func (p *prober) decline(mac string) (netip.Addr, error) {
 	p.t.Helper()
 	a := New(Config{
-		Store: p.store, Node: "node",
+		Store:   p.store,
+		Node:    "node",
 		Journal: func() (string, error) { return "journal", nil },
 		Check:   func(Holder, netip.Addr) (ipam.TokenState, error) { return ipam.TokenLive, nil },
 	})

@@ -55,7 +55,10 @@ func TestRecordedImportedLease(t *testing.T) {
 	var recorded *Lease
 	load(t, "testdata/v1/imported.json", &recorded)
 	current := Object("", "", netip.MustParseAddr("10.0.7.9"), Holder{
-		Node: strings.Repeat("n", 64), Container: "c1", Pod: Reference{Namespace: "default", Name: "web-0", UID: "pod-uid"}, Interface: "net1",
+		Node:      strings.Repeat("n", 64),
+		Container: "c1",
+		Pod:       Reference{Namespace: "default", Name: "web-0", UID: "pod-uid"},
+		Interface: "net1",
 	})
 	if diff := cmp.Diff(recorded, current); diff != "" {
 		t.Errorf("lease (-recorded +current):\n%s", diff)

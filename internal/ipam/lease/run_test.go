@@ -20,7 +20,9 @@ func TestRun(t *testing.T) {
 		var undone sync.Map
 		store := NewMemory()
 		a := New(Config{
-			Store: store, Node: "a", Journal: func() (string, error) { return "j", nil },
+			Store:   store,
+			Node:    "a",
+			Journal: func() (string, error) { return "j", nil },
 			Check: func(h Holder, _ netip.Addr) (ipam.TokenState, error) {
 				if _, ok := undone.Load(h.Record); ok {
 					return ipam.TokenAbsent, nil

@@ -145,7 +145,8 @@ func (r *rig) defaultRoutes(pod *corev1.Pod, family string) (routes []route) {
 // agentPod returns the newest agent pod on the node.
 func (r *rig) agentPod() (*corev1.Pod, error) {
 	list, err := r.kube.CoreV1().Pods(agentNamespace).List(r.ctx(), metav1.ListOptions{
-		LabelSelector: agentSelector, FieldSelector: "spec.nodeName=" + r.node.Name,
+		LabelSelector: agentSelector,
+		FieldSelector: "spec.nodeName=" + r.node.Name,
 	})
 	if err != nil {
 		return nil, err

@@ -63,8 +63,12 @@ func TestUpgrade(t *testing.T) {
 func upgradeWithNetworks(base *rig, old build.Release) {
 	base.installRelease(old)
 	r := upgradeRig{
-		rig: base, networks: "bridge,left,right", options: []func(*corev1.Pod){withGracePeriod},
-		want: []string{"inet 10.93.0.", "inet 10.93.1.", "inet 10.93.2."}, parallel: 4, noLeaks: base.cleanExceptOperator,
+		rig:      base,
+		networks: "bridge,left,right",
+		options:  []func(*corev1.Pod){withGracePeriod},
+		want:     []string{"inet 10.93.0.", "inet 10.93.1.", "inet 10.93.2."},
+		parallel: 4,
+		noLeaks:  base.cleanExceptOperator,
 	}
 	const macvlan = `{"cniVersion":"1.0.0","type":"macvlan","master":"data","ipam":{%s}}`
 	r.nad("left", fmt.Sprintf(macvlan, `"type":"host-local","subnet":"10.93.1.0/24"`))
@@ -97,8 +101,11 @@ func upgradeWithClaims(base *rig, old build.Release) {
 	vm.offers(1, "dummy0", "dummy1", "dummy2")
 	_, vm.links = vm.vfs()
 	r := upgradeRig{
-		rig: base, networks: "bridge", options: []func(*corev1.Pod){withGracePeriod, claiming("fast")},
-		want: []string{"inet 10.93.0.", " fast0: <BROADCAST,NOARP,UP"}, parallel: 1,
+		rig:      base,
+		networks: "bridge",
+		options:  []func(*corev1.Pod){withGracePeriod, claiming("fast")},
+		want:     []string{"inet 10.93.0.", " fast0: <BROADCAST,NOARP,UP"},
+		parallel: 1,
 		noLeaks: func() {
 			vm.waitForNone("resourceclaims")
 			vm.waitReleased()
