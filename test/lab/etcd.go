@@ -56,12 +56,14 @@ func (cp *ControlPlane) Compact(ctx context.Context, version string) error {
 	}{version})
 }
 
-// EtcdCanStream reports whether etcd is new enough for the API server to stream lists. It counts no 3.4 as that,
-// although the last ones are.
-func (cp *ControlPlane) EtcdCanStream(ctx context.Context) (bool, error) {
+// CheckEtcdStreams returns an error if etcd may be too old for the API server to stream lists.
+func (cp *ControlPlane) CheckEtcdStreams(ctx context.Context) error {
 	args := append(cp.kube.Command(Etcd), "--version")
 	out, err := exec.CommandContext(ctx, args[0], args[1:]...).Output()
-	return !bytes.Contains(out, []byte("Version: 3.4.")), err
+	if bytes.Contains(out, []byte("Version: 3.4.")) {
+		return fmt.Errorf("%s has version 3.4", args[0])
+	}
+	return err
 }
 
 // callEtcd sends a request to a method of etcd's key-value service.

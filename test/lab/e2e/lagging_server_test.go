@@ -16,6 +16,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/weftnet/weft/test/binaries"
 	"github.com/weftnet/weft/test/lab"
 	"github.com/weftnet/weft/test/lab/audit"
 )
@@ -38,10 +39,8 @@ func TestAgentKeepsFiltersOnALaggingServer(t *testing.T) {
 	needs(t, muchTime)
 	t.Run("paged lists", func(t *testing.T) { restartOnLaggingServer(newRig(t), false) })
 	t.Run("streamed lists", func(t *testing.T) {
-		canStream, err := lab.Cluster(t).EtcdCanStream(t.Context())
-		require.NoError(t, err)
-		if !canStream {
-			t.Skip("needs a newer etcd than that of K8S_VERSION")
+		if err := lab.Cluster(t).CheckEtcdStreams(t.Context()); err != nil {
+			binaries.SkipMissing(t, "a newer etcd", err)
 		}
 		restartOnLaggingServer(newRig(t), true)
 	})
