@@ -104,8 +104,8 @@ spec:
                         It is empty for an imported address.
                       type: string
                     network:
-                      description: Network is set if the interface has a requested
-                        address on another network than the lease's.
+                      description: Network is set if the interface has the address
+                        on another network than the lease's.
                       type: string
                     node:
                       description: Node is the node of the interface.
