@@ -86,7 +86,7 @@ func defaultRoutes(n *kernel.Netns) ([]DefaultRoute, error) {
 		for _, r := range routes {
 			outranked := slices.ContainsFunc(routes, func(other kernel.Route) bool { return other.Metric < r.Metric })
 			for _, h := range r.Hops {
-				all = append(all, DefaultRoute{Family: family.String(), Interface: h.Link, Gateway: h.Gateway, outranked: outranked})
+				all = append(all, DefaultRoute{Family: family.String(), Interface: h.Link, Gateway: h.Gateway, Unused: outranked})
 			}
 		}
 	}
