@@ -112,6 +112,7 @@ func (r *systemdRig) rebootUnderPods() {
 	r.packetsFlow()
 	r.namesAndMACsAgree(3)
 	assert.Equal(r.t, before, r.run(claimAddress))
+	assert.Empty(r.t, r.kubectl("get", "events", "--field-selector=reason=NotSetUp", "--output=jsonpath={.items[*].message}"))
 	r.condition("Ready", "True")
 
 	r.releaseVFs(4)
