@@ -8,6 +8,7 @@
 package eventually
 
 import (
+	"context"
 	"errors"
 	"time"
 )
@@ -57,4 +58,23 @@ func Within(t T, timeout time.Duration, what string, check func() error) {
 		}
 		time.Sleep(min(max(waited/8, time.Millisecond), 500*time.Millisecond))
 	}
+}
+
+// Panics fails the test unless run panics before its context ends, which it does after Timeout. A deferred wait
+// for goroutines can hold a panic back: the process then keeps running without that part, and logs nothing.
+func Panics(t T, run func(context.Context) error) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
+	defer cancel()
+
+	var err error
+	defer func() {
+		switch value := recover(); {
+		case value == nil:
+			t.Fatalf("returned %v, want a panic", err)
+		case ctx.Err() != nil:
+			t.Fatalf("the panic came only when the context ended: %v", value)
+		}
+	}()
+	err = run(ctx)
 }

@@ -4,6 +4,7 @@
 package eventually
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"testing"
@@ -32,4 +33,25 @@ func TestReportsLastError(t *testing.T) {
 			t.Errorf("got %q, want %q", r.failure, want)
 		}
 	})
+}
+
+func TestPanicMustComeBeforeTheContextEnds(t *testing.T) {
+	for _, c := range []struct {
+		run  func(context.Context) error
+		want string
+	}{
+		{func(context.Context) error { panic("bug") }, ""},
+		{func(context.Context) error { return nil }, "returned <nil>, want a panic"},
+		{func(ctx context.Context) error { <-ctx.Done(); panic("bug") }, "the panic came only when the context ended: bug"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var r recorder
+
+			Panics(&r, c.run)
+
+			if r.failure != c.want {
+				t.Errorf("got %q, want %q", r.failure, c.want)
+			}
+		})
+	}
 }

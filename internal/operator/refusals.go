@@ -26,6 +26,8 @@ func (o *Operator) reportRefusals(ctx context.Context) error {
 	recorder := events.NewRecorder("", api.JSON().CreateEvent, o.log)
 	var sending sync.WaitGroup
 	defer sending.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel() // or the wait would hide a panic
 	sending.Go(func() { recorder.Run(ctx) })
 
 	deployment := rest.Reference{APIVersion: "apps/v1", Kind: "Deployment", Namespace: o.cfg.Namespace, Name: leaseName}

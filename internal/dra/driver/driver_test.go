@@ -19,6 +19,8 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/device/devicetest"
+	"github.com/weftnet/weft/internal/dra/driver"
+	"github.com/weftnet/weft/internal/eventually"
 )
 
 // Configuration changes apply without a restart.
@@ -383,4 +385,18 @@ func TestCheckpointRetries(t *testing.T) {
 		_, err := os.Stat(kept)
 		return err
 	}, func(err error) bool { return err == nil })
+}
+
+func TestPanicEndsTheDriver(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.create()
+	panicAfterRecovery := func(v2alpha1.DeviceManagerConfigs) {
+		if r.recoveries() > 0 {
+			panic("bug")
+		}
+	}
+	r.driver.Connect([]driver.Kind{{Manager: &manager{}, Configure: panicAfterRecovery}}, r, r)
+
+	eventually.Panics(t, r.driver.Run)
 }

@@ -124,14 +124,13 @@ func (r *rig) version(minor string) {
 	r.client.Discovery().(*fakediscovery.FakeDiscovery).FakedServerVersion = &version.Info{Major: "1", Minor: minor, GitVersion: "v1." + minor}
 }
 
-// run starts a driver on the existing state directory.
-func (r *rig) run() {
+// create makes a driver on the existing state directory.
+func (r *rig) create() {
 	r.t.Helper()
 	store, err := state.New(slog.New(slog.DiscardHandler), device.Dummy)
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	m := &manager{wake: make(chan struct{}, 1)}
 	r.store = store
 	r.driver = driver.New(driver.Config{
 		Node:        node,
@@ -143,6 +142,13 @@ func (r *rig) run() {
 		Agent:       r,
 		Log:         slog.New(slog.DiscardHandler),
 	})
+}
+
+// run creates and starts a driver.
+func (r *rig) run() {
+	r.t.Helper()
+	r.create()
+	m := &manager{wake: make(chan struct{}, 1)}
 	r.driver.Connect([]driver.Kind{{Manager: m, Configure: m.configure}}, r, r)
 
 	ctx, cancel := context.WithCancel(context.Background())

@@ -76,8 +76,11 @@ func (l *Loop[S]) Rescan() { l.signal.Raise() }
 // Scan calls scan repeatedly until ctx is done. It publishes the first inventory and every change.
 func (l *Loop[S]) Scan(ctx context.Context, scan func(S) Result, publish func([]device.Device)) {
 	var watcher sync.WaitGroup
-	watcher.Go(func() { l.watch(ctx) })
 	defer watcher.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel() // or the wait would hide a panic
+	watcher.Go(func() { l.watch(ctx) })
+
 	var last Result
 	for first := true; ; first = false {
 		start := time.Now()

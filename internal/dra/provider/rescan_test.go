@@ -4,10 +4,13 @@
 package provider
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"slices"
 	"testing"
+
+	"github.com/weftnet/weft/internal/eventually"
 )
 
 // A problem is reported when it appears, changes and ends.
@@ -28,4 +31,17 @@ func TestProblems(t *testing.T) {
 	if want := []string{"pf: one", "pf: two", "pf"}; !slices.Equal(reported, want) {
 		t.Errorf("reported %q, want %q", reported, want)
 	}
+}
+
+func TestPanicInAScanEndsTheLoop(t *testing.T) {
+	watch := func(ctx context.Context, _ func()) error {
+		<-ctx.Done()
+		return nil
+	}
+	l := New(0, Config{Watch: watch})
+
+	eventually.Panics(t, func(ctx context.Context) error {
+		l.Scan(ctx, func(int) Result { panic("bug") }, nil)
+		return nil
+	})
 }

@@ -4,7 +4,6 @@
 package addresses
 
 import (
-	"context"
 	"net/http"
 	"net/netip"
 	"testing"
@@ -154,11 +153,6 @@ func TestPanicInACheckEndsTheController(t *testing.T) {
 	c.applyNetwork("data", plain)
 	c.lease.Spec.Holders = nil
 	c.events = nil // so the event about the unneeded address panics
-	controller := c.controller(time.Hour)
-	ctx, cancel := context.WithTimeout(t.Context(), eventually.Timeout)
-	defer cancel()
 
-	assert.Panics(t, func() { controller.Start(ctx) })
-
-	assert.NoError(t, ctx.Err(), "the panic came only when the context ended")
+	eventually.Panics(t, c.controller(time.Hour).Start)
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/eventually"
 )
 
 // rig is a Reconciler with a fake cluster and fake records, for use with synctest.
@@ -478,4 +479,14 @@ func TestRecordRemovedDuringReport(t *testing.T) {
 			t.Errorf("answer %+v after %v", res, time.Since(start))
 		}
 	})
+}
+
+type panickingRecords struct{ Records }
+
+func (panickingRecords) Sandboxes() []*recordwatch.Sandbox { panic("bug") }
+
+func TestPanicEndsTheReconciler(t *testing.T) {
+	r := New(Options{}, panickingRecords{newRecords()}, newCluster(), slog.New(slog.DiscardHandler))
+
+	eventually.Panics(t, r.Run)
 }
