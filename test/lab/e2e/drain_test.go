@@ -26,6 +26,16 @@ func (r *rig) reachWebhooks() {
 	r.t.Cleanup(func() { r.must(r.cp.SetFlag(r.ctx(), lab.APIServer, flag, "false")) })
 }
 
+// reachWebhooksByClusterIP sends the API server's calls through the node's kube-proxy, as in a cluster of kubeadm.
+func (r *rig) reachWebhooksByClusterIP() {
+	r.withServices()
+
+	family := lab.Families[0]
+	route := family.Services + " via " + r.node.AddressIn(family)
+	r.must(r.cp.Script(r.ctx(), "ip route add "+route))
+	r.t.Cleanup(func() { r.must(r.cp.Script(r.ctx(), "ip route delete "+route)) })
+}
+
 // onHostLink returns a NAD whose pods placement gives an affinity.
 func onHostLink(name, link string) string {
 	return fmt.Sprintf(`
@@ -36,9 +46,8 @@ spec: {config: '{"cniVersion":"1.0.0","type":"macvlan","ipam":{}}'}`, name, link
 }
 
 // withPlacement installs the chart and the NAD data, and waits until the webhook places its pods.
-func (r *rig) withPlacement() {
-	r.reachWebhooks()
-	r.installChart("--set=placement.enabled=true")
+func (r *rig) withPlacement(flags ...string) {
+	r.installChart(append(flags, "--set=placement.enabled=true")...)
 	lab.Apply(r.t, onHostLink("data", "data"), "--namespace="+r.ns)
 	r.wait("the webhook", r.admitsWithPlacement)
 }
@@ -57,6 +66,7 @@ func TestDrainsAdmitNoPodWithoutPlacement(t *testing.T) {
 	needs(t, twoNodes)
 	const drains = 20
 	r := newRig(t)
+	r.reachWebhooks()
 	r.withPlacement()
 
 	r.placesAStreamOfPods(true, func() {
@@ -96,6 +106,7 @@ func TestOnlyNodeCanBeDrained(t *testing.T) {
 func TestPodsArePlacedByTheNADOfTheirChart(t *testing.T) {
 	needs(t, muchTime)
 	r := newRig(t)
+	r.reachWebhooks()
 	r.withPlacement()
 
 	for i := range 8 {

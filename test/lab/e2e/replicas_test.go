@@ -35,40 +35,49 @@ type replicaEnd struct {
 
 func TestPlacementSurvivesTheEndOfAReplica(t *testing.T) {
 	needs(t, muchTime)
-	base := newRig(t)
-	base.withPlacement()
 
-	for _, policy := range []struct {
-		name  string
-		check func(r *rig, planned bool, end func())
-	}{
-		{"Ignore", (*rig).placesAStreamOfPods},
-		{"Fail", (*rig).placesAGrowingDeployment},
+	t.Run("Ignore", func(t *testing.T) {
+		r := newRig(t)
+		r.reachWebhooksByClusterIP()
+		r.withPlacement()
+
+		r.endReplicasInEveryWay((*rig).placesAStreamOfPods)
+	})
+
+	// This route is the worse one: since Kubernetes 1.37, each call goes to a random endpoint, even to a dead one.
+	t.Run("Fail", func(t *testing.T) {
+		r := newRig(t)
+		r.reachWebhooks()
+		r.withPlacement("--set=placement.failurePolicy=Fail")
+
+		r.endReplicasInEveryWay((*rig).placesAGrowingDeployment)
+	})
+}
+
+// endReplicasInEveryWay has a subtest for each way. check must call end.
+func (r *rig) endReplicasInEveryWay(check func(r *rig, planned bool, end func())) {
+	for _, end := range []replicaEnd{
+		{name: "eviction", planned: true, each: (*rig).evictReplica},
+		{name: "kill", each: (*rig).killReplica},
+		{name: "rollout", planned: true, both: (*rig).rollOutOperator},
+		{name: "hang", each: (*rig).hangReplica},
+		{name: "deleted Secret", planned: true, both: (*rig).renewCertificate},
 	} {
-		base.helm("upgrade", "--reuse-values", "--set=placement.failurePolicy="+policy.name)
-		for _, end := range []replicaEnd{
-			{name: "eviction", planned: true, each: (*rig).evictReplica},
-			{name: "kill", each: (*rig).killReplica},
-			{name: "rollout", planned: true, both: (*rig).rollOutOperator},
-			{name: "hang", each: (*rig).hangReplica},
-			{name: "deleted Secret", planned: true, both: (*rig).renewCertificate},
-		} {
-			t.Run(policy.name+"/"+end.name, func(t *testing.T) {
-				r := base.at(base.node)
-				r.t = t
-				r.timeout = 2 * limit // a renewal takes three minutes
+		r.t.Run(end.name, func(t *testing.T) {
+			r := r.at(r.node)
+			r.t = t
+			r.timeout = 2 * limit // a renewal takes three minutes
 
-				leader, standby := r.replicas()
-				if end.both != nil {
-					policy.check(r, end.planned, func() { end.both(r) })
-					return
-				}
-				for _, replica := range []*corev1.Pod{leader, standby} {
-					policy.check(r, end.planned, func() { end.each(r, replica) })
-					r.replicas()
-				}
-			})
-		}
+			leader, standby := r.replicas()
+			if end.both != nil {
+				check(r, end.planned, func() { end.both(r) })
+				return
+			}
+			for _, replica := range []*corev1.Pod{leader, standby} {
+				check(r, end.planned, func() { end.each(r, replica) })
+				r.replicas()
+			}
+		})
 	}
 }
 
