@@ -4,6 +4,7 @@
 package enforce
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/weftnet/weft/internal/agent/cni/linkwatch"
@@ -34,7 +36,8 @@ func newIdleEnforcer(t *testing.T, manifests string) (*Enforcer, *kubetest.Serve
 	return e, server
 }
 
-func startCaches(t *testing.T, server *kubetest.Server) *Enforcer {
+// newEnforcer runs only the caches that the Enforcer shares with the agent.
+func newEnforcer(t *testing.T, server *kubetest.Server) *Enforcer {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	cluster, err := informers.New(informers.Config{NodeName: "n1", Kubeconfig: server.Kubeconfig(nil), Policies: true}, log)
@@ -46,6 +49,15 @@ func startCaches(t *testing.T, server *kubetest.Server) *Enforcer {
 	t.Cleanup(running.Wait)
 	t.Cleanup(e.queue.ShutDown)
 	running.Go(func() { cluster.Run(t.Context()) })
+	running.Go(func() { e.Records.Run(t.Context()) })
+	return e
+}
+
+func startCaches(t *testing.T, server *kubetest.Server) *Enforcer {
+	t.Helper()
+	e := newEnforcer(t, server)
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
 	running.Go(func() { e.caches.run(t.Context()) })
 	return e
 }
@@ -66,6 +78,32 @@ func TestOnlyTheNodesPodsComeFromTheCacheOfALaggingServer(t *testing.T) {
 	server.ListOnlyFromCache(false)
 	eventually.NoError(t, "the policies", e.caches.policies.SyncError)
 	eventually.NoError(t, "the namespaces", e.caches.namespaces.SyncError)
+}
+
+// Otherwise doctor would show a fault for a healthy agent until its next periodic report.
+func TestEndOfTheFirstListsIsAnnounced(t *testing.T) {
+	kerneltest.LoopbackUp(t)
+	e := newEnforcer(t, kubetest.New(t))
+	ctx, stop := context.WithTimeout(t.Context(), eventually.Timeout)
+	defer stop()
+	reported := e.Err()
+	require.ErrorContains(t, reported, "the initial list has not finished")
+	e.Listed = func() {
+		reported = e.Err()
+		stop()
+	}
+
+	require.NoError(t, e.Run(ctx))
+
+	assert.NoError(t, reported)
+}
+
+func TestPanicEndsTheEnforcer(t *testing.T) {
+	kerneltest.LoopbackUp(t)
+	e := newEnforcer(t, kubetest.New(t))
+	e.Listed = func() { panic("bug") }
+
+	eventually.Panics(t, e.Run)
 }
 
 func TestPoliciesAreParsedOnlyWhileTheirNamespaceHasALocalPod(t *testing.T) {
