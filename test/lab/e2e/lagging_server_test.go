@@ -102,8 +102,15 @@ func restartOnLaggingServer(r *rig, streamed bool) {
 	r.step("the server catches up")
 	lagging.SetEtcdReachable(true)
 	r.must(lagging.Ready(t.Context()))
+	// Each resource has its own connection to etcd, whose next attempt can come a minute after the server is ready.
+	r.wait("the server to read policies from etcd", func() error {
+		staysDenied()
+		_, err := r.cp.Kubectl(r.ctx(), "", "get", "multi-networkpolicies", "close-port-80", "--namespace="+r.ns, "--request-timeout=5s")
+		return err
+	})
 	r.agentReady()
 	staysDenied()
+
 	r.kubectl("delete", "multi-networkpolicies", "close-port-80")
 	r.awaitAccess(client, address, true)
 	require.NoError(t, hangUp())
