@@ -38,6 +38,7 @@ func (r *guideRig) admitsOtherRecipes() {
 		edited(server, "{networkName: servers}", "{networkName: default/servers, default: true}"),
 		withNetworkData(fedora, manual.Code(r.t, "guides/kubevirt.md", "128.0.0.0/1")),
 		edited(fedora, "networkName: vms", "networkName: overlay"),
+		edited(fedora, "enp2s0: {dhcp4: true}\n", manual.Code(r.t, "guides/kubevirt.md", "use-mtu")),
 		manual.Code(r.t, "guides/kubevirt.md", "sriov: {}"),
 	} {
 		r.apply(manifest, dryRun)
