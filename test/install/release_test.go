@@ -12,6 +12,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"sigs.k8s.io/yaml"
+
+	"github.com/weftnet/weft/test/manual"
 )
 
 // A shell function stands in for gh.
@@ -42,4 +44,16 @@ func TestChartNamesTheRepositoryOfTheREADME(t *testing.T) {
 
 	require.Len(t, chart.Sources, 1)
 	assert.Contains(t, text(t, "../../README.md"), "git clone "+chart.Sources[0]+" weft && cd weft")
+}
+
+// The step must leave its own page alone, because a long address there would not fit the site.
+func TestAnotherAddressReplacesEveryLink(t *testing.T) {
+	dir := t.TempDir()
+	shell(t, "../..", `git ls-files -z | tar --null -T - -cf - | tar -xf - -C "$COPY"`, "COPY="+dir)
+	shell(t, dir, "git init -q; git add .")
+	step := manual.Code(t, "development/releasing.md", "OWNER/NAME")
+
+	withOldAddress := shell(t, dir, step+"git grep -l $OLD")
+
+	assert.Equal(t, "docs/development/releasing.md", withOldAddress)
 }
