@@ -24,6 +24,8 @@ func TestTwoMachines(t *testing.T) {
 	needs(t, vmNode)
 	first := newMachineRig(t)
 	machines := []*machineRig{first, first.startMachine("worker-node-2")}
+	requireDistinctMACs(t, machines)
+
 	config, objects, _ := ciliumExample(t)
 	devices := []string{"0000-00-14-0", "0000-00-14-2", "0000-00-14-4", "0000-00-14-6"}
 	r := first.rig
@@ -73,6 +75,23 @@ func TestTwoMachines(t *testing.T) {
 	r.remove(append(pods[1:], "more")...)
 	for _, m := range machines {
 		m.waitReleased()
+	}
+}
+
+// requireDistinctMACs checks the VMs' NICs. If two share a MAC address, the lab's bridge sends their packets
+// to the one that sent last, and connections time out at random.
+func requireDistinctMACs(t *testing.T, machines []*machineRig) {
+	t.Helper()
+	owners := map[string]string{}
+	for _, m := range machines {
+		for _, link := range []string{"mgmt", lab.PF} {
+			nic := link + " of " + m.machine.Name
+			mac := strings.TrimSpace(m.on("cat /sys/class/net/" + link + "/address"))
+			if owner, taken := owners[mac]; taken {
+				t.Fatalf("%s and %s both have the MAC address %s", owner, nic, mac)
+			}
+			owners[mac] = nic
+		}
 	}
 }
 

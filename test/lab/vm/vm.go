@@ -40,10 +40,11 @@ type Options struct {
 	Commands [][]string        // run in sequence in /test
 	Env      []string
 
-	// The next four fields are for Store.Served.
+	// The next five fields are for Store.Served.
 	Socket  string   // Unix socket that QEMU connects to the VM's init
 	Taps    []string // tap device for each SR-IOV NIC, instead of connecting them to each other
 	Link    string   // tap device for an additional virtio NIC
+	Number  int      // part of each MAC address; must differ between the VMs of a network, and be below 256
 	Systemd bool     // see bootconfig.Config
 
 	Timeout time.Duration // default: 2 minutes
@@ -250,11 +251,12 @@ func (o Options) arguments(b board, kernel, initrd string) []string {
 		}
 		args = append(args, "-netdev", backend,
 			// The VFs occupy PCI slots starting 16 after the PF's.
-			"-device", fmt.Sprintf("igb,mac=02:00:00:00:%02x:00,netdev=pf%d,romfile=,addr=%#x", i+1, i, 4*(i+1)))
+			"-device", fmt.Sprintf("igb,mac=%s,netdev=pf%d,romfile=,addr=%#x", o.mac(i+1), i, 4*(i+1)))
 	}
 
 	if o.Link != "" {
-		args = append(args, "-netdev", "tap,id=link,ifname="+o.Link+",script=no,downscript=no", "-device", "virtio-net-pci,netdev=link,romfile=")
+		args = append(args, "-netdev", "tap,id=link,ifname="+o.Link+",script=no,downscript=no",
+			"-device", "virtio-net-pci,mac="+o.mac(0)+",netdev=link,romfile=")
 	}
 	if o.Socket != "" {
 		args = append(args, "-chardev", "socket,id=owner,server=on,wait=on,path="+quote(o.Socket),
@@ -268,6 +270,10 @@ func (o Options) arguments(b board, kernel, initrd string) []string {
 	}
 	return append(args, "-append", boot)
 }
+
+// mac returns the MAC address of a NIC: 0 is the virtio NIC, and the SR-IOV NICs start at 1. QEMU's default
+// is the same in every VM.
+func (o Options) mac(nic int) string { return fmt.Sprintf("02:00:%02x:00:%02x:00", o.Number, nic) }
 
 // quote escapes commas for use in a QEMU option.
 func quote(path string) string { return strings.ReplaceAll(path, ",", ",,") }
