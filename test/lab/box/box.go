@@ -234,6 +234,9 @@ func (b *Box) dispatch(m message) {
 	close(answer)
 }
 
+// answerTimeout limits a request. A VM answers the first one only when it has booted.
+const answerTimeout = 5 * time.Minute
+
 // call sends a request and waits for the response.
 func (b *Box) call(r request) error {
 	b.mu.Lock()
@@ -257,6 +260,9 @@ func (b *Box) call(r request) error {
 		return nil
 	case <-b.gone:
 		return fmt.Errorf("box %s has exited", b.name)
+	case <-time.After(answerTimeout):
+		b.conn.SetDeadline(time.Now()) // later requests fail without waiting
+		return fmt.Errorf("box %s did not answer within %s", b.name, answerTimeout)
 	}
 }
 

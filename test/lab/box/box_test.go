@@ -7,6 +7,7 @@ import (
 	"bufio"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net"
 	"net/http"
@@ -17,6 +18,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/weftnet/weft/internal/eventually"
 )
@@ -282,4 +285,26 @@ func childrenOf(t *testing.T, pid int) []string {
 func alive(pid string) bool {
 	stat, err := os.ReadFile("/proc/" + pid + "/stat")
 	return err == nil && !strings.Contains(string(stat), ") Z ")
+}
+
+func TestRequestsToAHungVMFail(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		conn, guest := net.Pipe()
+		defer guest.Close()
+		go io.Copy(io.Discard, guest)
+		b := Connect("hung", conn)
+		start := time.Now()
+
+		_, err := b.Start(Process{Name: "first"})
+		if err == nil || !strings.Contains(err.Error(), "box hung did not answer") {
+			t.Fatalf("first request: got %v, want a timeout", err)
+		}
+
+		if err := b.Signal("first", syscall.SIGKILL); err == nil {
+			t.Error("the second request succeeded")
+		}
+		if waited := time.Since(start); waited != answerTimeout {
+			t.Errorf("two requests waited %s, want %s", waited, answerTimeout)
+		}
+	})
 }
