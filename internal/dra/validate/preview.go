@@ -36,7 +36,7 @@ func (c *Cluster) Previews(claim *Claim) (all []Preview) {
 		for _, r := range request.alternatives() {
 			p := Preview{Request: r, Index: i}
 			_, p.ClassKnown = c.Classes[r.DeviceClassName]
-			for _, driver := range c.Drivers {
+			for _, driver := range c.driversFor(r) {
 				fromClass, fromClaim, certain := c.entries(claim, r, driver)
 				if certain || mentions(r.Selectors, driver) || (configured[r.Name] && len(fromClaim) > 0) {
 					c.complete(&p, fromClass, fromClaim)
