@@ -113,10 +113,13 @@ func changed(had, want *plan.Attachment) string {
 			return capability
 		}
 	}
-	switch {
-	case had.Args != want.Args:
-		return "CNI_ARGS (mac or ips)"
-	case !slices.Equal(had.Gateways, want.Gateways):
+
+	switch before, now := had.Options(), want.Options(); {
+	case before.MAC != now.MAC:
+		return "mac"
+	case !slices.Equal(before.IPs, now.IPs):
+		return "ips"
+	case !slices.Equal(before.Gateways, now.Gateways):
 		return "default-route"
 	}
 	return ""
