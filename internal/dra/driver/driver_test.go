@@ -50,6 +50,19 @@ func TestLiveConfiguration(t *testing.T) {
 	r.kubelet.WaitFor("other.example.com") // stays registered for Unprepare
 }
 
+func TestReadyNamesAnEmptyPoolUntilItHasDevices(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	empty := config(1, "", 3, "fast")
+	empty.Spec.Pools[0].Filter.DeviceManagers = []string{"sr-iov"}
+
+	r.driver.Configure(empty)
+	r.condition("Ready", metav1.ConditionTrue, "Ready", "pool fast has no device")
+
+	r.driver.Configure(config(2, "", 3, "fast"))
+	r.condition("Ready", metav1.ConditionTrue, "Ready", "devices are published")
+}
+
 func (r *rig) still(context.Context) (map[string]string, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
