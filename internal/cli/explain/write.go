@@ -12,6 +12,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cli/lint"
 	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/cni/plan"
 )
 
 // WriteTable prints the verdict, and those findings of the plan that it does not repeat.
@@ -96,6 +97,10 @@ func (d *Diagnosis) writeVerdict(p *output.Page) {
 
 	for _, text := range d.Warnings {
 		p.Wrap("  warning: "+text, len("  warning: "))
+	}
+	if d.Failure == nil && d.attachment == noneRequested {
+		p.Wrap("  To request one, put the annotation "+plan.NetworksAnnotation+" on the pod. "+
+			"In a Deployment or another workload, it belongs in spec.template.metadata.annotations.", len("  "))
 	}
 	if d.Failure == nil && d.State == waiting {
 		p.Line("  No network failure is known. kubectl describe pod shows other causes, such as volumes and images.")

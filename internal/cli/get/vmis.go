@@ -309,6 +309,9 @@ func (e *VMIExplanation) WriteTable(w io.Writer) error {
 		})
 	}
 
+	if len(m.Interfaces) == 0 {
+		p.Line("  no interface is reported")
+	}
 	for i := range m.Interfaces {
 		iface := &m.Interfaces[i]
 		p.Line("  %d  %s", i, cmp.Or(output.OneLine(iface.Name), output.OneLine(iface.InterfaceName)+" (guest only)"))

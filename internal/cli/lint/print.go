@@ -73,9 +73,12 @@ func (e *Explanation) WriteTable(w io.Writer) error {
 		}
 		writeFindings(&p, "  ", pod.Warnings)
 		writeFindings(&p, "  ", pod.Faults)
-		if pod.OK {
+		switch {
+		case pod.OK && pod.onlyPrimary():
+			p.Line("  plan: valid; the pod's annotations request no secondary network")
+		case pod.OK:
 			p.Line("  plan: valid")
-		} else {
+		default:
 			first := pod.Faults[0]
 			p.Line("  plan: invalid (CNI error %d); first error in %s", first.Code, strings.TrimSpace(first.Object+" "+first.Field))
 		}
