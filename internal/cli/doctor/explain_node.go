@@ -125,4 +125,7 @@ func (r *Report) agentPod(agent *cluster.Agent) {
 		restarts += int(s.RestartCount)
 	}
 	r.OK(checks.AgentPod, "%s/%s is ready, with %s", agent.Namespace, agent.Name, output.Count(restarts, "restart"))
+	if agent.LastReport().CNIDisabled {
+		r.Info(checks.AgentPod, withoutCNI)
+	}
 }

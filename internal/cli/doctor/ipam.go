@@ -37,11 +37,16 @@ func (d *ClusterDoctor) checkIPAM(ctx context.Context) {
 	} else if err != nil {
 		d.Skip("free addresses: %v", err)
 	}
+
+	valid := 0
 	for _, p := range pools.Pools {
-		d.checkPool(p)
+		if object := "NetworkAttachmentDefinition " + p.Namespace + "/" + p.Name; !d.invalid[object] { // lintObjects reports the others
+			valid++
+			d.checkPool(object, p)
+		}
 	}
-	if err == nil && len(d.Checks) == before {
-		d.OK(checks.IPAM, "%s with free addresses", output.Count(len(pools.Pools), "pool"))
+	if err == nil && len(d.Checks) == before && valid > 0 {
+		d.OK(checks.IPAM, "%s with free addresses", output.Count(valid, "pool"))
 	}
 	d.checkRandomPicks(pools.Pools)
 }
@@ -90,10 +95,8 @@ func (r *Report) ipamDisabled(nodes string, n need) {
 	r.Add(result, checks.IPAM, "weft-ipam is disabled on "+nodes+"; needed by "+output.Some(n.by), get.EnableIPAM)
 }
 
-func (d *ClusterDoctor) checkPool(p get.Pool) {
-	object := "NetworkAttachmentDefinition " + p.Namespace + "/" + p.Name
+func (d *ClusterDoctor) checkPool(object string, p get.Pool) {
 	switch {
-	case d.invalid[object]: // reported by lintObjects
 	case p.Problem != "":
 		d.AddAt(ResultFault, checks.IPAM, object, "", p.Problem, "correct spec.config; weft lint -f FILE shows the line")
 	case float64(p.Used) >= 0.9*float64(p.Usable.Size()):

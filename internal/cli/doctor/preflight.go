@@ -79,7 +79,10 @@ func olderThan(text string, major, minor uint) bool {
 
 func (d *ClusterDoctor) checkKubelet(v, nodes string) {
 	check := checks.Kubernetes
+	_, err := kversion.ParseGeneric(v)
 	switch text := cmp.Or(v, "unknown version") + " on " + nodes; {
+	case err != nil:
+		d.Info(check, "%s; Weft needs 1.30 or later", text)
 	case olderThan(v, 1, 30):
 		d.Add(ResultFault, check, text+" is too old", "upgrade Kubernetes to 1.30 or later")
 	case olderThan(v, 1, 32):

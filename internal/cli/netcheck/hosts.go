@@ -26,6 +26,7 @@ func (c *check) findConflicts(ctx context.Context) {
 		conflicts, err := explain.Conflicts(ctx, c.api, m.seen)
 		if err != nil {
 			c.progress("warning: cannot tell whether other hosts use the probe pods' addresses: %v", err)
+			c.unseen = append(c.unseen, "whether other hosts use the probe pods' addresses, because the pods' events cannot be read")
 			return
 		}
 		for _, ip := range slices.Sorted(maps.Keys(conflicts)) {

@@ -65,6 +65,8 @@ func TestReport(t *testing.T) {
 		"no route of the network uses it\nNetwork default/lan works":                           {gateway(a, false, false), gateway(b, false, false)},
 		"Problem: n2: taken by a printer":                                                      {status(a, 1500, "1500"), status("192.0.2.3", 1500, "1500")},
 		"works between these 2 nodes. No gateway":                                              {status(a, 1500, "1500"), status(b, 1500, "1500")},
+		"Not checked: the nodes that got no probe pod: cordoned":                               {status(a, 1500, "1500"), status(b, 1500, "1500")},
+		"Not checked: the assignment of addresses":                                             {status("fe80::1", 1500, "1500"), status("fe80::2", 1500, "1500")},
 		"n2 cannot reach n1 (192.0.2.1)":                                                       {status(a, 1500, "1500"), status(b, 1500, "0")},
 		"Problem: n2 is at fault: its interface has no carrier":                                {status(a, 1500, "0"), strings.Replace(status(b, 1500, "0"), `\"mtu`, `\"noCarrier\":true,\"mtu`, 1)},
 		"can send only 1400 bytes to n2":                                                       {status(a, 1500, "1400"), status(b, 1500, "1500")},
@@ -105,6 +107,21 @@ func TestReport(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestReportListsWhatTheCheckLeftOut(t *testing.T) {
+	server, api, o := newCluster(t, "{}")
+	server.Inject(kubetest.Fault{Resource: "events", Status: 403})
+	o.MaxNodes = 1
+	c := &check{Options: o, api: api}
+
+	require.NoError(t, c.prepare(t.Context()))
+	c.members[0].seen = &corev1.Pod{}
+	c.findConflicts(t.Context())
+
+	unseen := strings.Join(c.report().Unseen, "\n")
+	assert.Contains(t, unseen, "the nodes that got no probe pod: cordoned, n2")
+	assert.Contains(t, unseen, "whether other hosts use the probe pods' addresses")
 }
 
 func TestANodeThatAloneReachesNobodyIsAtFault(t *testing.T) {

@@ -1,0 +1,104 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/weftnet/weft/internal/cli/doctor/doctortest"
+)
+
+// printed returns a report's table, with single spaces between the columns.
+func printed(t *testing.T, r *Report) string {
+	t.Helper()
+	var out strings.Builder
+	require.NoError(t, r.WriteTable(&out))
+	return strings.Join(strings.Fields(out.String()), " ")
+}
+
+func TestNothingEmptyOrUnseenIsOK(t *testing.T) {
+	nad := func(config string) string {
+		return fmt.Sprintf("{kind: NetworkAttachmentDefinition, metadata: {name: lan, namespace: default}, spec: {config: %q}}", config)
+	}
+	withIPAM := func(keys string) string {
+		return nad(`{"cniVersion": "1.0.0", "type": "macvlan", "ipam": {"type": "weft-ipam", ` + keys + `}}`)
+	}
+	node := doctortest.ReadyNode
+	agent := doctortest.AgentPod("", "", `"ipam": ["weft-ipam"]`)
+	lan := nad(`{"cniVersion": "1.0.0", "type": "macvlan"}`)
+
+	for name, c := range map[string]struct {
+		objects      []string
+		want, absent string
+	}{
+		"no NAD":            {[]string{node, agent}, "info networks the cluster has no", "ok networks"},
+		"no valid NAD":      {[]string{node, agent, nad("{")}, "fault networks", "ok networks"},
+		"a file on nodes":   {[]string{node, agent, nad("")}, "Not checked: the configuration of default/lan", "ok networks"},
+		"no address":        {[]string{node, agent}, "info addresses no workload", "ok addresses"},
+		"no annotated pod":  {[]string{node, agent, lan}, "info pods no pod has the annotation", "ok pods"},
+		"an invalid range":  {[]string{node, agent, withIPAM(`"range": "x"`)}, "fault ipam", "ok ipam"},
+		"no range":          {[]string{node, agent, withIPAM(`"addresses": [{"address": "192.0.2.1/24"}]`)}, "ok networks", "ok ipam"},
+		"no node":           {[]string{lan}, "none that can run Weft", "ok plugins"},
+		"unknown version":   {[]string{strings.Replace(node, "v1.34.1", `""`, 1)}, "info kubernetes unknown version", "ok kubernetes"},
+		"CNI is turned off": {[]string{node, doctortest.AgentPod("", "", `"cniDisabled": true`)}, "info nodes cni.enabled is false", "warn nodes"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			report, err := Cluster(t.Context(), doctortest.ServeObjects(t, c.objects...))
+			require.NoError(t, err)
+
+			assert.Contains(t, printed(t, report), c.want)
+			assert.NotContains(t, printed(t, report), c.absent)
+		})
+	}
+}
+
+func TestEmptyDevicePools(t *testing.T) {
+	const (
+		own      = "networkdriver.cilium.io"
+		ready    = `{type: Ready, status: "True"}`
+		anywhere = "warn devices these pools have no device on any node: vfs"
+		onNode   = "info devices the node publishes no device of pool vfs"
+	)
+	config := func(node, condition string) string {
+		return fmt.Sprintf(`{kind: CiliumNetworkDriverNodeConfig, metadata: {name: %s}, status: {conditions: [%s]},
+  spec: {deviceManagerConfigs: {sriov: {enabled: true}}, pools: [{name: vfs, filter: {}}]}}`, node, condition)
+	}
+	slice := func(driver, node, pool, devices string) string {
+		return fmt.Sprintf("{kind: ResourceSlice, metadata: {name: s}, spec: {driver: %s, nodeName: %s, pool: {name: %s}, devices: [%s]}}", driver, node, pool, devices)
+	}
+	onN2 := strings.NewReplacer("n1", "n2", "name: agent", "name: agent2").Replace
+	agent := doctortest.AgentPod("", "", "")
+	base := []string{doctortest.ReadyNode, agent, onN2(doctortest.ReadyNode)}
+
+	for name, c := range map[string]struct {
+		objects               []string
+		warns, emptyOnN1, off bool
+	}{
+		"has a device":          {objects: []string{config("n1", ready), slice(own, "n1", "n1/vfs", "{name: a}")}},
+		"published by Cilium":   {objects: []string{config("n1", ""), slice(own, "n1", "vfs", "{name: a}")}},
+		"empty":                 {objects: []string{config("n1", ready), slice(own, "n1", "n1/vfs", "")}, warns: true, emptyOnN1: true},
+		"another driver's pool": {objects: []string{config("n1", ready), slice("gpu.example.com", "n1", "vfs", "{name: a}")}, warns: true, emptyOnN1: true},
+		"the driver is off":     {objects: []string{config("n1", "")}, warns: true, emptyOnN1: true, off: true},
+		"only n2 has the NIC":   {objects: []string{config("n1", ready), config("n2", ready), onN2(agent), slice(own, "n2", "n2/vfs", "{name: a}")}, emptyOnN1: true},
+		"n2 has no agent":       {objects: []string{config("n1", ready), config("n2", ready)}, emptyOnN1: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			api := doctortest.ServeObjects(t, slices.Concat(base, c.objects)...)
+			report, err := Cluster(t.Context(), api)
+			require.NoError(t, err)
+			ofCluster := printed(t, report)
+			ofNode := printed(t, ExplainNode(t.Context(), "n1", nil, api))
+
+			assert.Equal(t, c.warns, strings.Contains(ofCluster, anywhere), ofCluster)
+			assert.Equal(t, c.off, strings.Contains(ofCluster, "networkDriver.enabled"), ofCluster)
+			assert.Equal(t, c.emptyOnN1, strings.Contains(ofNode, onNode), ofNode)
+		})
+	}
+}
