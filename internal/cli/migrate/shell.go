@@ -12,10 +12,16 @@ import (
 // ones regardless. Only the last may have a here-document.
 func chain(commands ...string) []string { return []string{strings.Join(commands, " &&\n")} }
 
-// forEachNode runs a command with each Linux node's name in NODE, until it fails. The subshell keeps exit from
-// closing the terminal, and echo makes zsh split the names.
+// supportedNodes selects the nodes that cluster.Supported accepts. It names only what to leave out, so that a node
+// without labels is checked too.
+const supportedNodes = "kubernetes.io/os!=windows,type!=virtual-kubelet,eks.amazonaws.com/compute-type!=fargate"
+
+// forEachNode runs a command with the name of each node that can run Weft in NODE, until it fails. It also fails
+// if it finds no node. The subshell keeps exit from closing the terminal, and echo makes zsh split the names.
 func forEachNode(command string) string {
-	return `nodes=$(kubectl get nodes -l kubernetes.io/os=linux -o 'jsonpath={.items[*].metadata.name}') &&
+	return `nodes=$(kubectl get nodes -o 'jsonpath={.items[*].metadata.name}' \
+  -l '` + supportedNodes + `') &&
+test -n "$nodes" &&
 (for NODE in $(echo "$nodes"); do
   ` + command + ` || exit
 done)`
