@@ -99,7 +99,8 @@ func TestKubeVirtGuidePassesLint(t *testing.T) {
 	for _, block := range manual.Page(t, "guides/kubevirt.md").Blocks {
 		switch {
 		case block.Language != "yaml":
-		case strings.Contains(block.Text, `"mtu": 9000`): // replaces the first NAD; TestManualPassesLint checks it
+		case strings.Contains(block.Text, `"mtu": 9000`), strings.Contains(block.Text, "ipRanges"):
+			// These replace the NAD vms. TestManualPassesLint checks them.
 		case strings.HasPrefix(block.Text, "apiVersion:"):
 			documents = append(documents, block.Text)
 		case strings.HasPrefix(block.Text, "networkData:"): // the lab gives it to KubeVirt

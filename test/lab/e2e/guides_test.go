@@ -83,7 +83,7 @@ func (r *manualRig) lostInterfacesGuide() {
 func (r *manualRig) policyGuide() {
 	r.run(manual.Code(r.t, "guides/policy.md", "helm upgrade"))
 	r.applyExample("policy/pods.yaml")
-	r.pipe(manual.Code(r.t, "guides/policy.md", "apiVersion"), "kubectl apply -f -")
+	r.pipe(manual.Code(r.t, "guides/policy.md", "policy-for: backend"), "kubectl apply -f -")
 	r.running("web", "guest")
 	db := r.address(r.running("db"), "net1", "10.13.0.")
 	r.run("kubectl exec db -- sh -c 'echo rows >/tmp/index.html; httpd -p 5432 -h /tmp'")

@@ -37,6 +37,8 @@ func (r *guideRig) admitsOtherRecipes() {
 		server,
 		edited(server, "{networkName: servers}", "{networkName: default/servers, default: true}"),
 		withNetworkData(fedora, manual.Code(r.t, "guides/kubevirt.md", "128.0.0.0/1")),
+		manual.Code(r.t, "guides/kubevirt.md", "ipRanges"),
+		withNetworkData(fedora, manual.Code(r.t, "guides/kubevirt.md", "fd00:60::20/64")),
 		edited(fedora, "networkName: vms", "networkName: overlay"),
 		edited(fedora, "enp2s0: {dhcp4: true}\n", manual.Code(r.t, "guides/kubevirt.md", "use-mtu")),
 		manual.Code(r.t, "guides/kubevirt.md", "sriov: {}"),
