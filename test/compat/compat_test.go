@@ -25,7 +25,7 @@ var record = flag.String("record", "", "record what no release has yet as testda
 func TestReleasedSurface(t *testing.T) {
 	bin := binaries.Weft(t)
 	t.Chdir("../..")
-	current := slices.Concat(sourceSurface(t), checkSurface(t), ruleSurface(), commandSurface(t, bin), configSurface(t), metricSurface(t))
+	current := slices.Concat(sourceSurface(t), checkSurface(t), ruleSurface(), attributeSurface(t), commandSurface(t, bin), configSurface(t), metricSurface(t))
 	releases, _ := filepath.Glob("test/compat/testdata/*.txt")
 	if len(releases) == 0 {
 		t.Fatal("no recorded release")

@@ -22,7 +22,7 @@ import (
 )
 
 // previousRelease is the commit of the newest release. TestUpgrade and TestChaos start from it.
-const previousRelease = "696b952597b9f0f7d3bc85bce86565091635ca10"
+const previousRelease = "d5e181f9bb81c215695ba3ce0321345ed07b2aa0"
 
 const upgradePools = `
 apiVersion: cilium.io/v2alpha1
