@@ -6,9 +6,11 @@ package claim
 import (
 	"errors"
 	"flag"
+	"fmt"
 	"os"
 	"os/exec"
 	"os/signal"
+	"path/filepath"
 	"syscall"
 	"testing"
 
@@ -18,6 +20,7 @@ import (
 	resourceapi "k8s.io/api/resource/v1"
 
 	"github.com/weftnet/weft/internal/dra/handover"
+	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
 
 // unlogged reruns the test in a child process if go test is logging file access, because fullDisk
@@ -100,6 +103,42 @@ func TestUnprepareOnAFullDisk(t *testing.T) {
 				t.Errorf("records %v, %v, rows %v", keys, err, tn.rows.Allocations())
 			}
 		})
+	}
+}
+
+// The kubelet repeats Unprepare, and also calls it for a claim whose Prepare has failed.
+func TestUnprepareOnARealFullDisk(t *testing.T) {
+	for lack, size := range map[string]int{"no blocks": 4096, "no inodes": 0} {
+		for state, prepared := range map[string]bool{"with a record": true, "without a record": false} {
+			t.Run(lack+", "+state, func(t *testing.T) {
+				kerneltest.Need(t)
+				dir := t.TempDir()
+				options := "mode=700,size=1m,nr_inodes=1000"
+				require.NoError(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, options))
+				t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
+				tn := &testNode{rig: &rig{dir: dir, boot: "boot-1", api: newCluster()}, kernel: newHost(t)}
+				tn.start(t)
+				before := tn.kernel.Snapshot()
+				c := twoVFs("c1", "p1")
+				tn.api.add(c)
+				if prepared {
+					tn.mustPrepare(t, c)
+				}
+
+				var err error
+				for i := 0; err == nil; i++ {
+					err = os.WriteFile(filepath.Join(dir, fmt.Sprint("filler", i)), make([]byte, size), 0o600)
+				}
+				require.ErrorIs(t, err, syscall.ENOSPC)
+
+				require.NoError(t, tn.unprepare(t, c))
+				assert.Empty(t, cmp.Diff(before, tn.kernel.Snapshot()), "the host")
+				keys, err := tn.records.Keys()
+				require.NoError(t, err)
+				assert.Empty(t, keys)
+				assert.Empty(t, tn.rows.Allocations())
+			})
+		}
 	}
 }
 
