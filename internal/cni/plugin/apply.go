@@ -128,7 +128,7 @@ func (h *handler) orphaned(s *record.Sandbox) (apply.Outcome, string) {
 	if here == "" || h.boot == "" {
 		return apply.Unsure, "cannot read the boot ID or this process's namespaces from /proc"
 	}
-	if s.Boot != h.boot && s.Boot != record.UnknownBoot {
+	if s.EarlierBoot(h.boot) {
 		if !h.runtimeRanIn(here) {
 			return apply.Unsure, notOnHost
 		}

@@ -113,10 +113,15 @@ type Attachment struct {
 	Leased *ipam.Result
 	// Link is nil if the plugins created no link named IfName, or if Multus or Weft 0.2.0 or older ran them.
 	Link *Link
-	// Rejected is set if the plugin at index RejectedBy refused the ADD. Later plugins never ran.
-	Rejected   bool
-	RejectedBy int
+	// Rejected is set if the plugin at index FailedPlugin refused the ADD or could not be executed.
+	// Unavailable is set instead if it asked for a retry or crashed. In both cases, later plugins never ran.
+	Rejected     bool
+	Unavailable  bool
+	FailedPlugin int
 }
+
+// AddFailed reports whether one of the attachment's own plugins made its ADD fail.
+func (a *Attachment) AddFailed() bool { return a.Rejected || a.Unavailable }
 
 // Pending reports whether the attachment still needs a DEL.
 func (a *Attachment) Pending() bool { return a.Attempted && !a.Undone }
@@ -129,6 +134,7 @@ func (a *Attachment) Present(plugged bool) bool { return !a.Undone && (a.Done ||
 type Sandbox struct {
 	Key         journal.Key
 	Boot        string
+	FormerBoot  string // see journal.Intent
 	Body        Body
 	Attachments []Attachment
 	// Finished means that ADD succeeded and cleanup has not started.
@@ -150,7 +156,7 @@ func Decode(st journal.State, boot string) (*Sandbox, error) {
 		return nil, fmt.Errorf("decode record: no intent")
 	}
 	in := st.Intents[len(st.Intents)-1]
-	s := &Sandbox{Key: in.Key, Boot: in.Boot}
+	s := &Sandbox{Key: in.Key, Boot: in.Boot, FormerBoot: in.FormerBoot}
 	if err := json.Unmarshal(in.Body, &s.Body); err != nil {
 		return nil, fmt.Errorf("decode record %s: %w", in.Key, err)
 	}
@@ -263,8 +269,9 @@ func (a *Attachment) apply(p journal.Phase) {
 		}
 	case journal.Started:
 		if p.Error != "" {
-			a.Rejected = true
-			a.RejectedBy = p.Plugin
+			a.Unavailable = string(p.Result) == unavailable
+			a.Rejected = !a.Unavailable
+			a.FailedPlugin = p.Plugin
 		}
 	}
 }
@@ -294,4 +301,13 @@ func NetnsGonePhase() journal.Phase {
 func RejectedPhase(st journal.State, item, plugin int, err error) journal.Phase {
 	last := st.LastStarts()[item]
 	return journal.Phase{Phase: journal.Started, Item: item, Plugin: plugin, Group: last.Group, Start: last.Start, Error: err.Error()}
+}
+
+const unavailable = `{"plugin":"unavailable"}`
+
+// UnavailablePhase replaces RejectedPhase for a plugin that asked for a retry or crashed.
+func UnavailablePhase(st journal.State, item, plugin int, err error) journal.Phase {
+	p := RejectedPhase(st, item, plugin, err)
+	p.Result = json.RawMessage(unavailable)
+	return p
 }

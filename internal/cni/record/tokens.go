@@ -4,6 +4,7 @@
 package record
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"net/netip"
@@ -24,7 +25,14 @@ const UnknownBoot = "unknown"
 // EarlierBoot reports whether the node has certainly rebooted since the record was written. boot is
 // the current boot ID.
 func (s *Sandbox) EarlierBoot(boot string) bool {
-	return s.Boot != boot && s.Boot != UnknownBoot && s.Boot != "" && boot != ""
+	written := cmp.Or(s.FormerBoot, s.Boot)
+	return written != boot && written != UnknownBoot && written != "" && boot != ""
+}
+
+// RebuiltAndAlive reports whether the record was rebuilt from a corrupt one of this boot, and no cleanup has begun.
+// Its pod may then be running, although the record has lost the end of its ADD.
+func (s *Sandbox) RebuiltAndAlive(boot string) bool {
+	return s.Boot == UnknownBoot && s.FormerBoot == boot && s.Cleanups == 0
 }
 
 // ReadToken reads a record from disk and returns the state of a token that addr was leased with. After
@@ -74,6 +82,17 @@ func (s *Sandbox) TokenState(boot, token string, addr netip.Addr) ipam.TokenStat
 	return ipam.TokenAbsent
 }
 
+// AttachmentOf returns the index of the attachment that a token belongs to, or -1.
+func (s *Sandbox) AttachmentOf(token string) int {
+	return slices.IndexFunc(s.Attachments, func(a Attachment) bool {
+		leased := a.IPAM != nil && slices.Contains(a.IPAM.Tokens, token)
+		return !a.Undone && (leased || strings.HasPrefix(token, s.tokenPrefix(&a)))
+	})
+}
+
+// tokenPrefix begins the tokens of an attachment's Unleased addresses.
+func (s *Sandbox) tokenPrefix(a *Attachment) string { return string(s.Key) + "/" + a.IfName + "/" }
+
 // Unleased is an address that an attachment got without a token: from another IPAM plugin, or as a
 // static address.
 type Unleased struct {
@@ -92,7 +111,7 @@ func (s *Sandbox) Unleased(boot string) []Unleased {
 			continue
 		}
 		for _, address := range a.unleased() {
-			all = append(all, Unleased{a.Network, a.IfName, address, string(s.Key) + "/" + a.IfName + "/" + address.Addr().String()})
+			all = append(all, Unleased{a.Network, a.IfName, address, s.tokenPrefix(a) + address.Addr().String()})
 		}
 	}
 	return all
