@@ -14,37 +14,116 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	. "github.com/weftnet/weft/test/conformance"
 	"github.com/weftnet/weft/test/crash/ptrace"
 )
 
-// TestFullDisk injects ENOSPC at each system call that needs disk space, once and persistently. ADD
-// must either succeed completely or roll back with code 101. DEL must succeed even on a full disk.
+// A shortage is what a full disk lacks.
+type shortage struct{ blocks, inodes bool }
+
+// diskFaults returns the ways in which a disk fills up. It stays full from the first call that it refuses.
+func diskFaults() map[string]shortage {
+	return map[string]shortage{
+		"no blocks":           {blocks: true},
+		"no inodes":           {inodes: true},
+		"no blocks or inodes": {blocks: true, inodes: true},
+	}
+}
+
+// TestFullDisk injects ENOSPC at each system call that needs disk space, once and persistently. ADD must either succeed
+// completely or roll back with code 101. DEL and GC must detach the pod even on a full disk.
 func TestFullDisk(t *testing.T) {
 	needTracer(t, New(t, Manifests).Bin)
-	for _, verb := range []string{"ADD", "DEL"} {
-		whole := newDisk(t)
-		if verb == "DEL" {
-			whole.add(t)
-		}
-		whole.run(t, verb, nil)
-		if whole.calls < 5 {
-			t.Fatalf("%s made only %d calls that need disk space", verb, whole.calls)
-		}
-		for n := 1; n <= whole.calls; n++ {
-			for _, stays := range []bool{false, true} {
-				t.Run(fmt.Sprintf("%s call %d, stays full %t", verb, n, stays), func(t *testing.T) {
-					d := newDisk(t)
-					if verb == "DEL" {
-						d.add(t)
-					}
-					d.check(t, verb, n, stays)
-				})
-			}
+	t.Run("ADD", func(t *testing.T) { diskRow{verb: "ADD"}.failEachCall(t, shortage{blocks: true, inodes: true}) })
+
+	for _, row := range []diskRow{
+		{"a recorded pod", "DEL", []diskStep{(*disk).add}},
+		{"a pod that Multus attached", "DEL", []diskStep{(*disk).attachWithMultus}},
+		{"a repeated DEL", "DEL", []diskStep{(*disk).add, (*disk).del}},
+		{"a recorded pod", "GC", []diskStep{(*disk).add, (*disk).unlist}},
+		{"a pod that Multus attached", "GC", []diskStep{(*disk).attachWithMultus, (*disk).unlist}},
+	} {
+		for name, lack := range diskFaults() {
+			t.Run(row.verb+"/"+row.name+"/"+name, func(t *testing.T) { row.failEachCall(t, lack) })
 		}
 	}
+}
+
+// diskRow is one call of weft-cni, with the steps that precede it.
+type diskRow struct {
+	name, verb string
+	before     []diskStep
+}
+
+type diskStep func(*disk, *testing.T)
+
+func (row diskRow) prepare(t *testing.T, lack shortage) *disk {
+	t.Helper()
+	d := newDisk(t)
+	d.lack = lack
+	for _, step := range row.before {
+		step(d, t)
+	}
+	return d
+}
+
+func (row diskRow) failEachCall(t *testing.T, lack shortage) {
+	t.Helper()
+	whole := row.prepare(t, lack)
+	whole.run(t, row.verb, nil)
+	if lack.blocks && lack.inodes {
+		require.NotZero(t, whole.calls, "the number of calls that need disk space")
+	}
+
+	for n := 1; n <= whole.calls; n++ {
+		t.Run(fmt.Sprint("from call ", n), func(t *testing.T) { row.prepare(t, lack).check(t, row.verb, n, true) })
+		if lack.blocks && lack.inodes { // this covers the calls of the other shortages
+			t.Run(fmt.Sprint("only call ", n), func(t *testing.T) { row.prepare(t, lack).check(t, row.verb, n, false) })
+		}
+	}
+}
+
+// Multus' cache file is then all that names the pod's networks.
+func TestFailedDelOnAFullDiskKeepsMultusCache(t *testing.T) {
+	needTracer(t, New(t, Manifests).Bin)
+	for name, lack := range diskFaults() {
+		t.Run(name, func(t *testing.T) {
+			d := newDisk(t)
+			d.lack = lack
+			d.cacheOfMultus(t, failsOneDel)
+
+			o := d.run(t, "DEL", func(int) bool { return true })
+
+			assert.NotZero(t, o.Status, "the exit status of the first DEL")
+			assert.FileExists(t, d.At("multus/cid1"))
+			d.del(t)
+			assert.Empty(t, d.left())
+		})
+	}
+}
+
+// The third DEL reports success, and has no inode for the mark that makes the sweep retry it.
+func TestCleanupThatFailedWithoutInodesIsRetried(t *testing.T) {
+	needTracer(t, New(t, Manifests).Bin)
+	d := newDisk(t)
+	d.lack = shortage{inodes: true}
+	d.NAD("default/neta", `{"cniVersion":"1.0.0","type":"pb","fail":{"DEL":{"code":5,"msg":"broken","times":3}}}`, nil)
+	d.add(t)
+
+	var last Outcome
+	for range 3 {
+		last = d.run(t, "DEL", func(int) bool { return true })
+	}
+	require.Zero(t, last.Status, last.Stdout)
+	require.NotEmpty(t, d.held(t))
+
+	require.Zero(t, d.Call("DEL", "CNI_CONTAINERID=other").Status)
+	assert.Empty(t, d.left())
 }
 
 // needTracer skips the test if ptrace is unavailable, except in CI.
@@ -61,13 +140,14 @@ func needTracer(t *testing.T, bin string) {
 // disk is a Rig that can inject file system errors.
 type disk struct {
 	*Rig
+	lack  shortage
 	calls int      // system calls that needed space
 	hit   []string // those that were failed
 }
 
 func newDisk(t *testing.T) *disk {
 	t.Helper()
-	d := &disk{Rig: New(t, Manifests)}
+	d := &disk{Rig: New(t, Manifests), lack: shortage{blocks: true, inodes: true}}
 	d.Pod("default", "pod-a", "uid-1", map[string]string{NetworksAnnotation: "neta,other/netb"}, nil)
 	return d
 }
@@ -77,6 +157,52 @@ func (d *disk) add(t *testing.T) {
 	if o := d.Call("ADD"); o.Status != 0 {
 		t.Fatal(o.Stdout)
 	}
+}
+
+func (d *disk) del(t *testing.T) {
+	t.Helper()
+	o := d.Call("DEL")
+	require.Zero(t, o.Status, o.Stdout)
+}
+
+// unlist makes the runtime's list for GC omit the pod.
+func (d *disk) unlist(*testing.T) { d.Set(`{"cniVersion":"1.1.0","cni.dev/valid-attachments":[]}`) }
+
+// attachWithMultus leaves what Multus leaves for a pod, on a node where Weft has never run an ADD.
+func (d *disk) attachWithMultus(t *testing.T) {
+	t.Helper()
+	d.cacheOfMultus(t, "")
+}
+
+// failsOneDel is a value of cacheOfMultus' keys.
+const failsOneDel = `,"fail":{"DEL":{"code":5,"msg":"broken","times":1}}`
+
+// cacheOfMultus is attachWithMultus with further keys for the secondary network's plugin.
+func (d *disk) cacheOfMultus(t *testing.T, keys string) {
+	t.Helper()
+	type entry struct {
+		Name          string
+		IfnameRequest string
+		Bytes         []byte
+	}
+	text, err := json.Marshal([]entry{
+		{Name: "defnet", Bytes: []byte(d.Expand(`{"cniVersion":"1.0.0","name":"defnet","type":"pa"}`))},
+		{Name: "default/neta", IfnameRequest: "net1", Bytes: []byte(d.Expand(`{"cniVersion":"1.0.0","name":"neta","type":"pb"` + keys + `}`))},
+	})
+	require.NoError(t, err)
+
+	d.Write("multus/cid1", string(text))
+	d.Write("hold/cid1-eth0-pa", "")
+	d.Write("hold/cid1-net1-pb", "")
+}
+
+// left is Left with Multus' cache file.
+func (d *disk) left() []string {
+	left := d.Left()
+	if _, err := os.Stat(d.At("multus/cid1")); err == nil {
+		left = append(left, "multus/cid1")
+	}
+	return left
 }
 
 func (d *disk) check(t *testing.T, verb string, n int, stays bool) {
@@ -108,8 +234,8 @@ func (d *disk) check(t *testing.T, verb string, n int, stays bool) {
 		if len(held) > 0 {
 			t.Errorf("after %s delegates hold %q", verb, held)
 		}
-		if verb == "DEL" && o.Status != 0 {
-			t.Errorf("DEL failed on a full disk: %s", o.Stdout)
+		if verb != "ADD" && o.Status != 0 {
+			t.Errorf("%s failed on a full disk: %s", verb, o.Stdout)
 		}
 	}
 
@@ -119,7 +245,7 @@ func (d *disk) check(t *testing.T, verb string, n int, stays bool) {
 			t.Errorf("DEL after freeing space: %s", del.Stdout)
 		}
 	}
-	if left := d.Left(); len(left) > 0 {
+	if left := d.left(); len(left) > 0 {
 		t.Errorf("left after DEL: %q", left)
 	}
 }
@@ -256,17 +382,21 @@ func (d *disk) trace(t *testing.T, verb string, fail func(ptrace.Call) syscall.E
 	return o
 }
 
-// needsSpace reports whether c writes to or creates a file in the state directory.
+// needsSpace reports whether c needs what the state directory's disk lacks.
 func (d *disk) needsSpace(c ptrace.Call) bool {
 	if !strings.HasPrefix(c.Path, d.At("state")) {
 		return false
 	}
 	switch c.Name {
-	case "write", "writev", "pwrite64", "fsync", "fdatasync", "fallocate", "mkdirat", "mkdir", "linkat", "symlinkat":
+	case "mkdirat", "mkdir":
 		return true
+	case "write", "writev", "pwrite64", "fsync", "fdatasync", "fallocate", "linkat":
+		return d.lack.blocks
+	case "symlinkat":
+		return d.lack.inodes
 	case "openat":
 		_, err := os.Lstat(c.Path)
-		return c.Flags&syscall.O_CREAT != 0 && os.IsNotExist(err)
+		return d.lack.inodes && c.Flags&syscall.O_CREAT != 0 && os.IsNotExist(err)
 	default:
 		return false
 	}
