@@ -284,7 +284,8 @@ func (c *Client) remoteError(e *Error) error {
 	if code == 0 {
 		code = cnierr.Internal
 	}
-	return &cnierr.Error{Code: code, Text: cnierr.Bound(text, maxMsg+maxDetails), Err: e.Detail.Mark(errors.New(e.Msg))}
+	marked := ipam.Blocked(e.Detail.Mark(errors.New(e.Msg)), e.Blockers)
+	return &cnierr.Error{Code: code, Text: cnierr.Bound(text, maxMsg+maxDetails), Err: marked}
 }
 
 // transportError explains why no response arrived.

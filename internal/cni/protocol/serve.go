@@ -13,6 +13,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/ipam"
 )
 
 // oldestVersion is the oldest supported protocol version.
@@ -147,7 +148,12 @@ func NewError(err error, hints ...string) *Error {
 	if len(errs) == 0 {
 		errs = []*cnierr.Error{{Code: cnierr.Internal, Text: err.Error()}}
 	}
-	e := &Error{Code: uint(errs[0].Code), Msg: cnierr.Bound(errs[0].Error(), maxMsg), Detail: cause.Of(err)}
+	e := &Error{
+		Code:     uint(errs[0].Code),
+		Msg:      cnierr.Bound(errs[0].Error(), maxMsg),
+		Detail:   cause.Of(err),
+		Blockers: ipam.BlockersOf(err),
+	}
 	var rest []string
 	for _, cniErr := range errs {
 		if cniErr.Code == cnierr.Config {

@@ -69,6 +69,7 @@ func (a *Agent) Allocate(ctx context.Context, req protocol.AllocateRequest) ([]i
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	owner := lease.Owner{Record: req.Record, Container: req.Sandbox.ContainerID, Pod: lease.Reference{Namespace: req.PodNamespace, Name: req.PodName}}
+	a.allocator.ReleaseUnusedOf(ctx, req.Evicted)
 	results, err := a.allocator.Allocate(ctx, owner, req.Requests)
 	if err != nil {
 		return nil, cnierr.New(cnierr.TryLater, "", "", "%w", err)
