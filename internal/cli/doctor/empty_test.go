@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/cli/doctor/doctortest"
+	"github.com/weftnet/weft/internal/dra/device"
 )
 
 // printed returns a report's table, with single spaces between the columns.
@@ -81,12 +82,12 @@ func TestEmptyDevicePools(t *testing.T) {
 		objects               []string
 		warns, emptyOnN1, off bool
 	}{
-		"has a device":          {objects: []string{config("n1", ready), slice(own, "n1", "n1/vfs", "{name: a}")}},
+		"has a device":          {objects: []string{config("n1", ready), slice(own, "n1", device.SlicePool("n1", "vfs"), "{name: a}")}},
 		"published by Cilium":   {objects: []string{config("n1", ""), slice(own, "n1", "vfs", "{name: a}")}},
-		"empty":                 {objects: []string{config("n1", ready), slice(own, "n1", "n1/vfs", "")}, warns: true, emptyOnN1: true},
+		"empty":                 {objects: []string{config("n1", ready), slice(own, "n1", device.SlicePool("n1", "vfs"), "")}, warns: true, emptyOnN1: true},
 		"another driver's pool": {objects: []string{config("n1", ready), slice("gpu.example.com", "n1", "vfs", "{name: a}")}, warns: true, emptyOnN1: true},
 		"the driver is off":     {objects: []string{config("n1", "")}, warns: true, emptyOnN1: true, off: true},
-		"only n2 has the NIC":   {objects: []string{config("n1", ready), config("n2", ready), onN2(agent), slice(own, "n2", "n2/vfs", "{name: a}")}, emptyOnN1: true},
+		"only n2 has the NIC":   {objects: []string{config("n1", ready), config("n2", ready), onN2(agent), slice(own, "n2", device.SlicePool("n2", "vfs"), "{name: a}")}, emptyOnN1: true},
 		"n2 has no agent":       {objects: []string{config("n1", ready), config("n2", ready)}, emptyOnN1: true},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -15,7 +15,6 @@ import (
 	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
-	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
@@ -42,7 +41,9 @@ func (r *Report) readFilledPools(ctx context.Context, api *rest.Client, fields s
 	}
 	filled = filledPools{}
 	err := rest.Visit(ctx, api, rest.Query{Resource: rest.ResourceSlices(), Fields: fields}, func(s slice) {
-		pool, _ := device.UserPool(s.Spec.NodeName, s.Spec.Pool.Name) // Cilium's driver does not add the node
+		// This reverses device.SlicePool, whose package would link Kubernetes' DRA types into the CLI. Cilium's
+		// driver adds no prefix.
+		pool := strings.TrimPrefix(s.Spec.Pool.Name, s.Spec.NodeName+"/")
 		if len(s.Spec.Devices) > 0 {
 			filled[nodePool{s.Spec.Driver, s.Spec.NodeName, pool}] = true
 		}

@@ -95,25 +95,23 @@ func missingNetworks(planned []lint.Attachment, attachments []debug.Attachment) 
 // conclude words the state of a running pod that has no failure. Call it after all checks, with the findings of the
 // pod's plan.
 func (d *Diagnosis) conclude(faults, warnings int) {
-	warnings += len(d.Warnings)
+	count := ""
+	if all := warnings + len(d.Warnings); all > 0 {
+		count = " (" + output.Count(all, "warning") + ")"
+	}
+
+	const cannotRestart = ", but the faults below would keep it from starting again"
 	switch {
 	case d.State == unchecked:
 		d.State = d.attachment.String() + "; some checks did not finish"
-		return
 	case d.State != complete:
-		return
 	case faults > 0 && d.attachment == allAttached:
-		d.State = d.attachment.String() + ", but the faults below would keep it from starting again"
-		return
+		d.State = d.attachment.String() + cannotRestart
 	case faults > 0:
-		d.State = "is running, but the faults below would keep it from starting again"
-		return
+		d.State = "is running" + cannotRestart
 	case d.attachment == unconfirmed:
-		d.State = d.attachment.String()
+		d.State = d.attachment.String() + count
 	default:
-		d.State = d.attachment.String() + "; no fault is known"
-	}
-	if warnings > 0 {
-		d.State += " (" + output.Count(warnings, "warning") + ")"
+		d.State = d.attachment.String() + "; no fault is known" + count
 	}
 }
