@@ -13,12 +13,31 @@ import (
 func TestTutorial(t *testing.T) {
 	needs(t, twoNodes)
 	r := newManualRig(t, "eth0")
-	for _, node := range r.cp.Nodes() { // as on kind
-		if _, err := node.Exec(t.Context(), "rm", "/opt/cni/bin/macvlan"); err != nil {
-			t.Fatal(err)
+	r.removeMacvlanPlugin() // as on kind
+
+	r.followWithOutput(manual.Between(t, "tutorial.md", "2. Install Weft", "Clean up"))
+
+	first, second := r.get("web-0"), r.get("web-1")
+	if first.Spec.NodeName == second.Spec.NodeName {
+		t.Errorf("both pods run on %s, want two nodes", first.Spec.NodeName)
+	}
+	has(t, r.inNetwork(first, "ip", "neigh", "show", "dev", "net1"), "192.168.50.11 lladdr")
+}
+
+// removeMacvlanPlugin deletes that plugin from every node, so that only referencePlugins.enabled can provide it.
+func (r *manualRig) removeMacvlanPlugin() {
+	r.t.Helper()
+	for _, node := range r.cp.Nodes() {
+		if _, err := node.Exec(r.t.Context(), "rm", "/opt/cni/bin/macvlan"); err != nil {
+			r.t.Fatal(err)
 		}
 	}
-	blocks := manual.Between(t, "tutorial.md", "2. Install Weft", "Clean up").Blocks
+}
+
+// followWithOutput runs the sh blocks of a part of the manual. A block must print the text block that comes after it.
+func (r *manualRig) followWithOutput(part manual.Part) {
+	r.t.Helper()
+	blocks := part.Blocks
 	for i, block := range blocks {
 		switch {
 		case block.Language != "sh":
@@ -28,9 +47,4 @@ func TestTutorial(t *testing.T) {
 			r.run(block.Text)
 		}
 	}
-	first, second := r.get("web-0"), r.get("web-1")
-	if first.Spec.NodeName == second.Spec.NodeName {
-		t.Errorf("both pods run on %s, want two nodes", first.Spec.NodeName)
-	}
-	has(t, r.inNetwork(first, "ip", "neigh", "show", "dev", "net1"), "192.168.50.11 lladdr")
 }
