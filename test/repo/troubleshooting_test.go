@@ -72,6 +72,9 @@ func constantText(e ast.Expr) (string, bool) {
 // symptomSections are the sections of the troubleshooting page whose tables list symptoms instead of messages.
 var symptomSections = []string{"Find your symptom", "Look inside a pod", "Rare symptoms"}
 
+// exampleSection tells of one failure in order, so it starts with the situation instead of a command.
+const exampleSection = "Example: a pod that does not start"
+
 // TestTroubleshooting checks that each other section starts with a command and quotes real messages.
 func TestTroubleshooting(t *testing.T) {
 	page, err := os.ReadFile("docs/operations/troubleshooting.md")
@@ -95,7 +98,7 @@ func TestTroubleshooting(t *testing.T) {
 				t.Errorf("%s: docs/reference/cli.md has no %q", heading, c[1])
 			}
 		}
-		if i == 0 || slices.Contains(symptomSections, heading) {
+		if i == 0 || heading == exampleSection || slices.Contains(symptomSections, heading) {
 			continue
 		}
 		if !strings.HasPrefix(body, "\n    ") {

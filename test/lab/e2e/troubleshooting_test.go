@@ -37,15 +37,29 @@ func TestTroubleshootingPage(t *testing.T) {
 	defer r.kubectl("delete", "addressleases", "--all") // a probe reserves the duplicate addresses for an hour
 	defer r.kubectl("delete", "pods", "--all")
 
-	r.create("web", "lan")
-	command, output, _ := strings.Cut(manual.Code(t, "operations/troubleshooting.md", "$ weft explain pod"), "\n")
-	r.prints(strings.TrimPrefix(command, "$ "), output)
-	r.remove("web")
-
+	r.followExample()
 	r.duplicateAddresses()
 	r.smallMTU()
 	r.noForwarding()
 	r.sourceFromSLAAC()
+}
+
+// followExample runs the commands of the page's example in order, and waits for the output that each shows.
+func (r *troubleRig) followExample() {
+	infra := r.otherNamespace()
+	r.nadIn(infra, "lan", `{"cniVersion":"1.0.0","type":"macvlan","master":"eth1",
+		"ipam":{"type":"static","addresses":[{"address":"192.168.1.240/24"}]}}`)
+	r.create("web", "lan")
+
+	const wrappedLine = "\n              "
+	inLab := strings.NewReplacer("default/", r.ns+"/", "infra", infra, wrappedLine, " ")
+	for _, block := range manual.Section(r.t, "operations/troubleshooting.md", "Example: a pod that does not start").Blocks {
+		command, output, _ := strings.Cut(inLab.Replace(block.Text), "\n")
+		r.prints(strings.TrimPrefix(command, "$ "), output)
+	}
+
+	r.running("web")
+	r.remove("web")
 }
 
 // shown returns the submatches of a pattern in the page.
