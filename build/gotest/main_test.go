@@ -6,6 +6,9 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 )
 
 const events = `{"Action":"run","Package":"p","Test":"TestA"}
@@ -73,6 +76,65 @@ func TestSkipWithoutKernelReason(t *testing.T) {
 	}
 }
 
+func TestFailuresAreListedOnceEach(t *testing.T) {
+	const failed = `{"Action":"fail","Package":"q","Test":"TestB/row"}
+{"Action":"fail","Package":"q","Test":"TestB"}
+{"Action":"fail","Package":"q","Test":"TestA"}
+{"Action":"fail","Package":"q"}
+{"Action":"output","Package":"crashed","Test":"TestC/row","Output":"panic: nil pointer\n"}
+{"Action":"fail","Package":"crashed"}
+{"Action":"fail","Package":"broken"}
+{"Action":"pass","Package":"later"}
+`
+	var out strings.Builder
+	r := newReport(&out)
+	require.NoError(t, r.read(strings.NewReader(failed)))
+	out.Reset()
+
+	r.listFailures()
+
+	assert.Equal(t, `
+Failed:
+  broken (did not compile, or failed outside its tests)
+  crashed TestC
+  q TestA
+  q TestB
+`, out.String())
+}
+
+func TestSummaryOfASkip(t *testing.T) {
+	const (
+		hint   = "A cached skip repeats an earlier run. If you have since removed its cause, run: go clean -testcache\n"
+		totals = "0 tests passed, 1 skipped\n"
+	)
+	for name, c := range map[string]struct {
+		reason, result string
+		strict         bool
+		want           string
+	}{
+		"fresh":                  {reason: "no nft", result: "0.1s", want: "skip p TestA: no nft\n" + totals},
+		"cached":                 {reason: "no nft", result: "(cached)", want: "skip p TestA (cached): no nft\n" + hint + totals},
+		"cached, for the kernel": {reason: "old kernel", result: "(cached)", want: "skip p TestA (cached): old kernel\n" + totals},
+		"refused in CI":          {reason: "no nft", result: "0.1s", strict: true, want: "skip p TestA: no nft\n" + totals + "\nFailed:\n  p TestA\n"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var out strings.Builder
+			r := newReport(&out)
+			require.NoError(t, r.read(strings.NewReader(`{"Action":"output","Package":"p","Test":"TestA","Output":"`+c.reason+`\n"}
+{"Action":"skip","Package":"p","Test":"TestA"}
+{"Action":"output","Package":"p","Output":"ok p `+c.result+`\n"}
+{"Action":"pass","Package":"p"}
+`)))
+			out.Reset()
+
+			err := r.summary(c.strict)
+
+			assert.Equal(t, c.strict, err != nil, "whether the skip is an error: %v", err)
+			assert.Equal(t, c.want, out.String())
+		})
+	}
+}
+
 // TestRun runs the real go command on this package and on one that does not exist. It passes the
 // Makefile's flags, so that it finds the standard library in the build cache.
 func TestRun(t *testing.T) {
@@ -85,6 +147,9 @@ func TestRun(t *testing.T) {
 	}
 	if err := run(t.Context(), []string{"./missing"}, &out, true); err == nil {
 		t.Error("a package that does not exist passed")
+	}
+	if want := "Failed:\n  ./missing (did not compile, or failed outside its tests)\n"; !strings.HasSuffix(out.String(), want) {
+		t.Errorf("got %q, want it to end with %q", out.String(), want)
 	}
 }
 
