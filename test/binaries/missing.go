@@ -9,10 +9,14 @@ import (
 )
 
 // SkipMissing skips a test for a program that is not installed. CI installs them all, so there the test fails.
+// err may be nil.
 func SkipMissing(tb testing.TB, what string, err error) {
 	tb.Helper()
-	if os.Getenv("WEFT_CI") != "" {
-		tb.Fatalf("needs %s: %v", what, err)
+	if err != nil {
+		what += ": " + err.Error()
 	}
-	tb.Skipf("needs %s: %v", what, err)
+	if os.Getenv("WEFT_CI") != "" {
+		tb.Fatalf("needs %s", what)
+	}
+	tb.Skipf("needs %s", what)
 }

@@ -4,8 +4,11 @@
 package binaries_test
 
 import (
+	"fmt"
 	"os/exec"
 	"testing"
+
+	"github.com/stretchr/testify/assert"
 
 	"github.com/weftnet/weft/test/binaries"
 )
@@ -13,10 +16,20 @@ import (
 type outcome struct {
 	testing.TB
 	failed bool
+	reason string
 }
 
-func (o *outcome) Fatalf(string, ...any) { o.failed = true }
-func (o *outcome) Skipf(string, ...any)  {}
+func (o *outcome) Fatalf(string, ...any)            { o.failed = true }
+func (o *outcome) Skipf(format string, args ...any) { o.reason = fmt.Sprintf(format, args...) }
+
+func TestReasonOfASkipOmitsANilError(t *testing.T) {
+	t.Setenv("WEFT_CI", "")
+	o := &outcome{TB: t}
+
+	binaries.SkipMissing(o, "a program", nil)
+
+	assert.Equal(t, "needs a program", o.reason)
+}
 
 func TestMissingProgramFailsOnlyInCI(t *testing.T) {
 	for value, want := range map[string]bool{"": false, "1": true} {

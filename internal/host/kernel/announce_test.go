@@ -211,9 +211,7 @@ func TestProbeWithoutCarrierIsAnError(t *testing.T) {
 // ipvlan delivers ARP replies by their target address, which a probe leaves empty.
 func TestIPVLANAnnouncesAndProbesForIPv6(t *testing.T) {
 	s := newSegment(t)
-	if ok, err := s.pod.CanMake("ipvlan"); !ok || err != nil {
-		t.Skipf("this kernel makes no ipvlan links: %v", err)
-	}
+	skipUnlessMakes(t, s.pod, "ipvlan")
 	s.ip(s.pod, "link set net1 name master0 up", "link add net1 link master0 type ipvlan mode l2")
 	if found, err := s.probe("fd00::1"); len(found) != 1 || err != nil {
 		t.Errorf("got %v, %v; want a conflict", found, err)
@@ -222,4 +220,14 @@ func TestIPVLANAnnouncesAndProbesForIPv6(t *testing.T) {
 	s.reuse("10.0.0.7/24", "fd00::7/64")
 	s.announce()
 	eventually.True(t, "both addresses to have the new MAC", func() bool { return s.cached(podMAC) == 2 })
+}
+
+// skipUnlessMakes skips the test if the kernel lacks a kind of link.
+func skipUnlessMakes(t *testing.T, ns *kernel.Netns, kind string) {
+	t.Helper()
+	ok, err := ns.CanMake(kind)
+	must(t, err)
+	if !ok {
+		t.Skipf("this kernel makes no %s links", kind)
+	}
 }

@@ -17,9 +17,7 @@ func TestNodeReachesAPodThatLearnsItsPrefix(t *testing.T) {
 	for _, kind := range []string{"macvlan", "ipvlan"} {
 		t.Run(kind, func(t *testing.T) {
 			node, pod, wire := kerneltest.Netns(t), kerneltest.Netns(t), kerneltest.Netns(t)
-			if ok, err := node.CanMake(kind); !ok || err != nil {
-				t.Skipf("this kernel makes no %s links: %v", kind, err)
-			}
+			skipUnlessMakes(t, node, kind)
 			must(t, node.AddVeth("lan", wire, "lan"))
 			must(t, node.AddVeth("to-pod", pod, "eth0"))
 			must(t, wire.SetUp("lan", true))

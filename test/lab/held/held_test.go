@@ -5,6 +5,7 @@ package held_test
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -136,7 +137,7 @@ func TestMounts(t *testing.T) {
 	}
 	if line, err := bufio.NewReader(out).ReadString('\n'); err != nil {
 		in.Close()
-		t.Skipf("cannot mount: %q, %v: %v", line, err, cmd.Wait())
+		t.Skipf("cannot mount: %q, %v", line, errors.Join(err, cmd.Wait()))
 	}
 
 	if err := held.Mounts(uid); err == nil {
