@@ -41,7 +41,7 @@ func TestEveryScenarioRunsWhereItsNeedsAreMet(t *testing.T) {
 	quick := labRuns(t, "make e2e-node")[0]
 	full := map[string][]labRun{
 		"make e2e-full": labRuns(t, "make e2e-full"),
-		".ci/full":      labRuns(t, `eval "$(grep -Eo '^changes=.*|make e2e-full-[^;]*' .ci/full)"`),
+		".ci/full":      labRuns(t, `eval "$(grep -Eo '^(changes|failover|guides)=.*|make e2e-full-[^;]*' .ci/full)"`),
 	}
 
 	scenarios := 0
