@@ -41,7 +41,7 @@ func (cp *ControlPlane) startBareMachine(ctx context.Context, hardware *machine,
 		return nil, err
 	}
 	m := &BareMachine{vm: n}
-	return m, n.runSteps(ctx, m.createTaps, func(context.Context) error { return makeDisk(m) }, n.boot, m.createBridges)
+	return m, n.runSteps(ctx, m.createTaps, func(context.Context) error { return makeDisk(m) }, n.firstBoot(n, m.createBridges))
 }
 
 func (m *BareMachine) createTaps(ctx context.Context) error {

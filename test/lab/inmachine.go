@@ -56,7 +56,7 @@ func RunInMachine(t *testing.T, o MachineOptions) {
 		t.Fatal(err)
 	}
 	makeDisk := func(ctx context.Context) error { return n.makeTestDisk(ctx, o) }
-	if err := n.runSteps(t.Context(), (&BareMachine{vm: n}).createTaps, makeDisk, n.boot); err != nil {
+	if err := n.runSteps(t.Context(), (&BareMachine{vm: n}).createTaps, makeDisk, n.firstBoot(n)); err != nil {
 		t.Fatal(err)
 	}
 	const log = "test.log"

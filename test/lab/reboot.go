@@ -45,7 +45,7 @@ func (n *Node) resetMachine(ctx context.Context) error {
 	if err := errors.Join(n.powerOff(), n.box.Close()); err != nil {
 		return err
 	}
-	return n.boot(ctx)
+	return n.bootAgain(ctx)
 }
 
 // resetNamespaces kills the node's processes, removes its pods' mounts and namespaces, and gives it a new boot ID.

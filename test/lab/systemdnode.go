@@ -84,5 +84,5 @@ func (n *Node) SystemctlReboot(ctx context.Context) error {
 	if err := n.box.Close(); err != nil {
 		return err
 	}
-	return n.runSteps(ctx, n.boot, n.RuntimeReady)
+	return n.runSteps(ctx, n.bootAgain, n.RuntimeReady)
 }

@@ -30,7 +30,7 @@ import (
 // initName is argv[0] of a box's init process.
 const initName = "weft-lab-init"
 
-// request is a message to init. Exactly one of the pointers is set.
+// request is a message to init. Exactly one field besides ID is set.
 type request struct {
 	ID      int      `json:"id"`
 	Root    *Root    `json:"root,omitempty"`
@@ -38,6 +38,7 @@ type request struct {
 	Signal  *signal  `json:"signal,omitempty"`
 	Forward *forward `json:"forward,omitempty"`
 	Memory  *string  `json:"memory,omitempty"` // directory to mount a tmpfs on
+	Ping    bool     `json:"ping,omitempty"`
 }
 
 // Process describes a process to run in a box.
@@ -266,6 +267,9 @@ func (b *Box) call(r request) error {
 	}
 }
 
+// Ping returns nil once init has answered a request that does nothing.
+func (b *Box) Ping() error { return b.call(request{Ping: true}) }
+
 // SetRoot switches the box to its own root file system.
 func (b *Box) SetRoot(r Root) error { return b.call(request{Root: &r}) }
 
@@ -359,7 +363,9 @@ func (b *Box) Kill(name string) error {
 
 // Close kills all processes in the box and waits for init to exit.
 func (b *Box) Close() error {
-	b.conn.(*net.UnixConn).CloseWrite() // init is killed below anyway
+	if socket, ok := b.conn.(*net.UnixConn); ok {
+		socket.CloseWrite() // init is killed below anyway
+	}
 	if b.cmd == nil {
 		return b.conn.Close()
 	}

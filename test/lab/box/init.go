@@ -97,6 +97,8 @@ func (s *server) handle(r request) error {
 		return unix.Mount("tmpfs", *r.Memory, "tmpfs", 0, "")
 	case r.Forward != nil:
 		return serveForward(*r.Forward)
+	case r.Ping:
+		return nil
 	default:
 		return fmt.Errorf("unknown request %d", r.ID)
 	}

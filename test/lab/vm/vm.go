@@ -18,6 +18,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -70,14 +71,14 @@ type Result struct {
 
 // Failures of the VM itself, as opposed to its commands.
 var (
-	// ErrTimeout means that Options.Timeout expired.
+	// ErrTimeout means that Options.Timeout expired, or that the boot hung.
 	ErrTimeout = errors.New("VM timed out")
 	// ErrDied means that the kernel or init crashed.
 	ErrDied = errors.New("VM stopped without reporting an exit status")
 )
 
 // Run boots a VM, runs the commands and waits for it to stop. A failed command is reported in the
-// Result, not as an error.
+// Result, not as an error. A VM that hangs or aborts before its first command is booted once more.
 func (s Store) Run(ctx context.Context, o Options) (Result, error) {
 	if len(o.Commands) == 0 {
 		return Result{}, errors.New("no commands to run in the VM")
@@ -99,7 +100,24 @@ func (s Store) Run(ctx context.Context, o Options) (Result, error) {
 	if err := o.initrd(initrd, base); err != nil {
 		return Result{}, fmt.Errorf("build initramfs: %w", err)
 	}
-	return o.boot(ctx, kernel, initrd)
+	return o.bootAtMostTwice(ctx, o.arguments(amd64Board(), kernel, initrd), bootTimeout)
+}
+
+// bootTimeout limits the time until a VM starts its first command.
+const bootTimeout = 5 * time.Minute
+
+// bootAtMostTwice repeats only a boot in which no command has started. It repeats none for a terminal, whose input
+// the first QEMU may have read.
+func (o Options) bootAtMostTwice(ctx context.Context, args []string, bootLimit time.Duration) (Result, error) {
+	first := &console{out: o.Stdout, raw: o.Stdin != nil}
+	r, err := o.boot(ctx, args, first, bootLimit)
+	stopped := errors.Is(err, ErrTimeout) || errors.Is(err, ErrDied)
+	if !stopped || first.booted.Load() || o.Stdin != nil {
+		return r, err
+	}
+
+	fmt.Fprintf(o.Stdout, "vm: the VM hung or aborted before its first command, so it is booted once more: %v\n", err)
+	return o.boot(ctx, args, &console{out: o.Stdout}, bootLimit)
 }
 
 func (o Options) defaults() Options {
@@ -278,13 +296,20 @@ func (o Options) mac(nic int) string { return fmt.Sprintf("02:00:%02x:00:%02x:00
 // quote escapes commas for use in a QEMU option.
 func quote(path string) string { return strings.ReplaceAll(path, ",", ",,") }
 
-func (o Options) boot(ctx context.Context, kernel, initrd string) (Result, error) {
+// boot runs QEMU until the VM stops. It kills QEMU after o.Timeout, or after bootLimit if no command has started.
+func (o Options) boot(ctx context.Context, args []string, console *console, bootLimit time.Duration) (Result, error) {
+	started := time.Now()
 	limited, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
+	watchdog := time.AfterFunc(bootLimit, func() {
+		if !console.booted.Load() {
+			cancel()
+		}
+	})
+	defer watchdog.Stop()
 
-	cmd := exec.CommandContext(limited, Qemu, o.arguments(amd64Board(), kernel, initrd)...)
+	cmd := exec.CommandContext(limited, Qemu, args...)
 	cmd.Stdin = o.Stdin
-	console := &console{out: o.Stdout, raw: o.Stdin != nil}
 	cmd.Stdout = console
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
@@ -302,7 +327,7 @@ func (o Options) boot(ctx context.Context, kernel, initrd string) (Result, error
 	case ctx.Err() != nil:
 		return r, ctx.Err()
 	case limited.Err() != nil:
-		return r, fmt.Errorf("%w after %s; last console output:\n%s", ErrTimeout, o.Timeout, console.last())
+		return r, fmt.Errorf("%w after %s; last console output:\n%s", ErrTimeout, time.Since(started).Round(time.Second), console.last())
 	case err == nil || code <= 0 || code%2 == 0: // isa-debug-exit reports status n as 2n+1
 		return r, fmt.Errorf("%w (QEMU exit code %d); last console output:\n%s%s", ErrDied, code, console.last(), stderr.Bytes())
 	case code == 1 && len(r.Statuses) < len(o.Commands):
@@ -322,6 +347,7 @@ type console struct {
 	line     []byte
 	tail     []string
 	statuses []int
+	booted   atomic.Bool // init has announced the first command
 }
 
 func (c *console) Write(data []byte) (int, error) {
@@ -345,6 +371,11 @@ const lastLines = 60
 func (c *console) flush() {
 	line := string(c.line)
 	c.line = c.line[:0]
+	if strings.Contains(line, bootconfig.BootedLine) { // a message of the kernel can share the line
+		c.booted.Store(true)
+		return
+	}
+
 	rest, status, ok := bootconfig.CutStatus(line)
 	if ok {
 		c.statuses = append(c.statuses, status)

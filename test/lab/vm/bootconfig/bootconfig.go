@@ -47,6 +47,9 @@ func Read(path string) (Config, error) {
 // text.
 const mark, format = "\x1e", "vm: command %d ended with status %d"
 
+// BootedLine is what init prints before it runs the first command.
+const BootedLine = mark + "vm: booted"
+
 // StatusLine formats the exit status of a command.
 func StatusLine(command, status int) string { return mark + fmt.Sprintf(format, command, status) }
 

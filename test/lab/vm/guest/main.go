@@ -185,6 +185,10 @@ func makeVFs(n int) error {
 
 // run runs all commands in sequence and returns the first non-zero status.
 func run(o bootconfig.Config) (status int) {
+	// The host boots the VM again if it stops without this line, so the line must arrive before any command runs.
+	fmt.Println(bootconfig.BootedLine)
+	drainConsole()
+
 	for i, args := range o.Commands {
 		cmd := exec.Command(args[0], args[1:]...)
 		cmd.Env = append([]string{"PATH=" + path, "HOME=/tmp", "TMPDIR=/tmp"}, o.Env...)
@@ -229,14 +233,16 @@ func wait(pid int) int {
 	}
 }
 
+// drainConsole waits until the serial console has sent all output.
+func drainConsole() { _ = unix.IoctlSetInt(int(os.Stdout.Fd()), unix.TCSBRK, 1) }
+
 // powerOff stops QEMU by writing status to its debug exit port.
 func powerOff(status int) {
 	const port, maxStatus = 0xf4, 120
 	if status < 0 || status > maxStatus {
 		status = maxStatus
 	}
-	// Drain the serial console first.
-	_ = unix.IoctlSetInt(int(os.Stdout.Fd()), unix.TCSBRK, 1)
+	drainConsole()
 	_ = unix.Unmount("/disk", 0)
 	unix.Sync()
 	if file, err := os.OpenFile("/dev/port", os.O_WRONLY, 0); err == nil {
