@@ -20,7 +20,7 @@ This page lists the keys of the agent and of the CNI plugin. With the Helm chart
 
 ## The agent
 
-Without the chart, edit [the ConfigMap](../../deploy/config.yaml), and restart the agents. A dot in a key's name stands for one level of nesting in that YAML. An unknown key or invalid value makes the agent exit with code 2. ` + "`weft-agent check-config`" + ` validates a file.
+Without the chart, edit [the ConfigMap](../../deploy/config.yaml), and restart the agents. A dot in a key's name stands for one level of nesting in that YAML. Where a row names an environment variable, the variable overrides the key. An unknown key or invalid value makes the agent exit with code 2. ` + "`weft-agent check-config`" + ` validates a file.
 `
 
 const cniIntro = `
