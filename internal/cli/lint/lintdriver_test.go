@@ -126,6 +126,7 @@ func TestLintClusterConfig(t *testing.T) {
 		`c.json:7: fault: CiliumNetworkDriverClusterConfig b: spec.spec: Required value: the configuration for the selected nodes`,
 		`c.json:8: fault: CiliumNetworkDriverClusterConfig c: spec: is missing`,
 		`c.json:5: warning: CiliumNetworkDriverClusterConfig a: spec.spec.pools[0]: has no filter, so it is empty and not published; use filter: {} to select all devices`,
+		`c.json:5: warning: CiliumNetworkDriverClusterConfig a: spec.spec.pools[1]: is empty, because no device manager is enabled`,
 	}, got)
 }
 

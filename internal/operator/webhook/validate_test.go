@@ -80,7 +80,7 @@ func TestValidate(t *testing.T) {
 		{name: "a class", kind: "resource.k8s.io/DeviceClass", now: `{spec: ` + badEntry + `}`, errs: []string{"spec.config[0].opaque.parameters.vlan: "}},
 		{name: "another driver's claim", kind: claims, now: strings.Replace(badClaim, "networkdriver.cilium.io", "gpu.example.com", 1)},
 
-		{name: "a node's configuration", kind: node, now: `{metadata: {name: n1}, spec: {pools: [{name: a, filter: {}}]}}`},
+		{name: "a node's configuration", kind: node, now: `{metadata: {name: n1}, spec: {deviceManagerConfigs: {dummy: {enabled: true}}, pools: [{name: a, filter: {}}]}}`},
 		{name: "all errors at once", kind: node, now: badNode, errs: []string{"spec.pools[0].name: Invalid value", "spec.pools[2].name: Duplicate value"}, warnings: 3},
 		{name: "a bad one's labels", kind: node, now: strings.Replace(badNode, "name: n1", "name: n1, labels: {a: b}", 1), before: badNode},
 		{name: "count is not a number", kind: node, now: `{metadata: {name: n1}, spec: {deviceManagerConfigs: {dummy: {count: x}}}}`, errs: []string{"spec: "}},
