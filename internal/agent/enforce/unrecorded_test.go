@@ -121,6 +121,30 @@ func TestPodOfMultusIsFoundOnceItHasItsAddress(t *testing.T) {
 	p.awaitFiltered("net1")
 }
 
+func TestPodIsFilteredIfMultusAttachesItsNextSandbox(t *testing.T) {
+	p := multusPod(t)
+	p.record(record.Body{}, attached("default/lan", "net2"))
+	a := p.start()
+	p.awaitFiltered("net2")
+
+	p.journal(func(rec *journal.Record) { require.NoError(t, rec.Forget()) })
+	eventually.True(t, "the end of the record", func() bool { return len(a.Records.Sandboxes()) == 0 })
+	p.setStatus(`[{"name":"default/lan","interface":"net1"}]`)
+
+	p.awaitFiltered("net1")
+}
+
+func TestPodOfMultusLosesItsFilterWithTheLastPolicy(t *testing.T) {
+	p := multusPod(t)
+	p.setStatus("[]") // only the agent still knows that the pod has a link
+	p.start()
+	p.awaitFiltered("net1")
+
+	p.deletePolicy("deny")
+
+	p.awaitFiltered()
+}
+
 func TestPodOfMultusLosesTheFilterOfAnEarlierAgent(t *testing.T) {
 	p := multusPod(t)
 	first := p.start()
