@@ -4,8 +4,12 @@
 package e2e_test
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
+
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/weftnet/weft/test/lab"
 	"github.com/weftnet/weft/test/lab/audit"
@@ -20,6 +24,8 @@ func nodeOutages() []chaosOperation {
 		{1, func(c *chaos) { c.reboot() }},
 		{1, func(c *chaos) { c.reboot(stateDir) }},
 		{1, (*chaos).drain},
+		{1, (*chaos).fullDisk},
+		{1, (*chaos).loseNodesSandboxes},
 	}
 }
 
@@ -29,15 +35,7 @@ func (c *chaos) reboot(lost ...string) {
 	c.note("move db-0 to %s, and reboot that node, which loses %s", n.Name, lost)
 	c.moveStickyPod(n)
 
-	c.traffic.Forget(n.Name, "primary")
-	for _, network := range c.networks {
-		c.traffic.Forget(n.Name, network.Name)
-	}
-	for _, pod := range c.objects().Pods {
-		if pod.Spec.NodeName == n.Name {
-			c.history.Restart(pod.UID)
-		}
-	}
+	c.expectNewSandboxes(n)
 	c.must(n.Reboot(c.t.Context(), lost...))
 	c.audit()
 
@@ -69,4 +67,71 @@ func (c *chaos) drain() {
 	})
 	c.audit()
 	c.kubectl("uncordon", n.Name)
+}
+
+// fullDisk deletes a pod of the StatefulSet while its node's state directory has no room.
+func (c *chaos) fullDisk() {
+	r := c.at(pick(c, c.cp.Nodes()[1:]...))
+	lack := pick(c, shortages()...)
+	c.note("move db-0 to %s, and delete it while that node has no free %s", r.node.Name, lack.name)
+	c.moveStickyPod(r.node)
+	r.useSmallStateDisk()
+
+	r.fillDisk(lack)
+	c.meanwhile("the deletion", func() error {
+		_, err := c.cp.Kubectl(c.t.Context(), "", "delete", "pod", "db-0", "--namespace="+c.ns, "--timeout=3m")
+		return err
+	})
+	r.makeRoom()
+}
+
+// loseNodesSandboxes makes containerd forget a node's sandboxes. Their successors must start beside them, with their
+// sticky addresses. Orphan cleanup undoes the lost ones once their namespaces are removed.
+func (c *chaos) loseNodesSandboxes() {
+	r := c.at(pick(c, c.cp.Nodes()[1:]...))
+	serving := pick(c, false, true)
+	c.note("move db-0 to %s, and lose that node's sandboxes (still serving: %t)", r.node.Name, serving)
+	c.moveStickyPod(r.node)
+	before := c.expectNewSandboxes(r.node)
+
+	lost := r.loseSandboxes(serving)
+	lost.restart()
+	c.await("new sandboxes", func([]audit.Sandbox) error {
+		for _, pod := range before {
+			if now := c.get(pod.Name); now.Status.PodIP == pod.Status.PodIP {
+				return fmt.Errorf("pod %s: %s", pod.Name, c.lastEvent(pod.Name))
+			}
+		}
+		return nil
+	})
+
+	lost.end()
+	c.await("orphan cleanup", func([]audit.Sandbox) error {
+		for _, namespace := range lost.namespaces {
+			if left := r.shell("grep -ls " + namespace + " " + stateDir + "/attachments/* || :"); left != "" {
+				return errors.New(left)
+			}
+		}
+		return nil
+	})
+}
+
+// expectNewSandboxes allows the pods of a node to lose their connections and their addresses, except sticky ones. It
+// returns those that are running.
+func (c *chaos) expectNewSandboxes(n *lab.Node) (running []corev1.Pod) {
+	c.traffic.Forget(n.Name, "primary")
+	for _, network := range c.networks {
+		c.traffic.Forget(n.Name, network.Name)
+	}
+
+	for _, pod := range c.objects().Pods {
+		if pod.Spec.NodeName != n.Name {
+			continue
+		}
+		c.history.Restart(pod.UID)
+		if pod.Status.Phase == corev1.PodRunning {
+			running = append(running, pod)
+		}
+	}
+	return running
 }

@@ -139,16 +139,7 @@ const orphanID = "e2e-orphan"
 // The runtime does not know that sandbox, so only the agent can clean it up.
 func (r *rig) createOrphan(pod *corev1.Pod) {
 	r.t.Helper()
-	var list struct {
-		Name, CNIVersion string
-		Plugins          []map[string]any
-	}
-	if err := json.Unmarshal([]byte(r.file(publishedConf)), &list); err != nil {
-		r.t.Fatal(err)
-	}
-	conf := list.Plugins[0]
-	conf["name"], conf["cniVersion"] = list.Name, list.CNIVersion
-	r.write("/tmp/orphan.json", r.json(conf))
+	r.write("/tmp/orphan.json", r.pluginConf())
 	r.shell(fmt.Sprintf(`set -e
 /usr/bin/ip netns add %[1]s
 trap '/usr/bin/ip netns delete %[1]s' EXIT
@@ -158,6 +149,21 @@ export CNI_ARGS='IgnoreUnknown=1;K8S_POD_NAMESPACE=%[2]s;K8S_POD_NAME=%[3]s;K8S_
 	has(r.t, r.orphanFiles(), "/var/lib/weft/attachments/", "/var/lib/cni/networks/lab/")
 	r.remove(pod.Name)
 	r.step("created an orphan")
+}
+
+// pluginConf returns the configuration that the runtime passes to weft-cni.
+func (r *rig) pluginConf() string {
+	r.t.Helper()
+	var list struct {
+		Name, CNIVersion string
+		Plugins          []map[string]any
+	}
+	if err := json.Unmarshal([]byte(r.file(publishedConf)), &list); err != nil {
+		r.t.Fatal(err)
+	}
+	conf := list.Plugins[0]
+	conf["name"], conf["cniVersion"] = list.Name, list.CNIVersion
+	return r.json(conf)
 }
 
 // orphanFiles lists the orphan's record and leases.
