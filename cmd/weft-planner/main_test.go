@@ -253,9 +253,7 @@ func TestOneSnapshot(t *testing.T) {
 func TestReportIsRefused(t *testing.T) {
 	res := newAnswerer()(t.Context(), protocol.Request{Verb: protocol.VerbReport, Report: &protocol.ReportRequest{}})
 	want := protocol.Error{Code: uint(cnierr.Internal), Msg: `planner: cannot write network-status without an API server; this is a bug in Weft, please report it`}
-	if res.Error == nil || *res.Error != want {
-		t.Errorf("answer %+v, want %+v", res.Error, want)
-	}
+	assert.Equal(t, &want, res.Error)
 }
 
 // BenchmarkPlanner measures the time that the planner process adds to an ADD.

@@ -5,6 +5,7 @@ package planner
 
 import (
 	"context"
+	"reflect"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -46,7 +47,7 @@ func TestHandleReports(t *testing.T) {
 		}
 		res = Handle(t.Context(), req, nil, nil)
 		want := protocol.Error{Code: uint(cnierr.Internal), Msg: `planner: cannot write network-status without an API server; this is a bug in Weft, please report it`}
-		if res.Done || res.Error == nil || *res.Error != want {
+		if res.Done || !reflect.DeepEqual(res.Error, &want) {
 			t.Errorf("answer %+v", res.Error)
 		}
 	})
