@@ -6,6 +6,7 @@
 package crash_test
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -96,7 +97,10 @@ func (f *fixture) processes(t *testing.T) []string {
 		if err != nil || cwd != f.dir {
 			continue // gone, a zombie, or unrelated
 		}
-		exe, _ := os.Readlink(p + "/exe")
+		exe, err := os.Readlink(p + "/exe")
+		if errors.Is(err, fs.ErrNotExist) {
+			continue // it is exiting: the kernel releases the program before the working directory
+		}
 		env, _ := os.ReadFile(p + "/environ")
 		out = append(out, fmt.Sprintf("%s %s (%s)", filepath.Base(p), exe, strings.ReplaceAll(string(env), "\x00", " ")))
 	}
