@@ -39,17 +39,22 @@ func checkTakeOver(ctx context.Context, api *rest.Client, name string) (*doctor.
 	}
 	report.OK(checks.TakeOver, "%s is in place, so Multus can be stopped on node %s", agent.Report.Conflist, name)
 	checkConfName(report, path.Base(agent.Report.Conflist))
+	checkNodePlugins(ctx, report, api, node, agent)
+	return report, nil
+}
 
+// checkNodePlugins warns about each plugin that a network needs and the node lacks.
+func checkNodePlugins(ctx context.Context, report *doctor.Report, api *rest.Client, node *corev1.Node, agent *cluster.Agent) {
 	nads, err := api.List(ctx, rest.NADs(), "")
 	if err != nil {
 		report.Add(doctor.ResultFault, checks.Networks, "cannot list the networks: "+err.Error(), "run weft doctor --cluster")
-		return report, nil
+		return
 	}
+
 	needed := get.NeededPlugins(nads)
 	for _, plugin := range get.NodeHealth(node, agent, needed).MissingPlugins {
 		report.AddAt(doctor.ResultWarn, checks.Plugins, "plugin "+plugin, "", "is missing; needed by "+output.Some(needed[plugin]), explain.InstallPlugins)
 	}
-	return report, nil
 }
 
 // readNode returns a node that can run Weft, and its agent or nil.
