@@ -4,6 +4,7 @@
 package vm
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"os"
@@ -24,11 +25,13 @@ func simulateQEMU(t *testing.T, scripts ...string) (boots func() int) {
 	t.Helper()
 	dir := t.TempDir()
 	counter := filepath.Join(dir, "boots")
-	program := fmt.Sprintf("#!/bin/sh\necho >>'%s'\ncase $(wc -l <'%[1]s') in\n", counter)
+	var program bytes.Buffer
+	fmt.Fprintf(&program, "#!/bin/sh\necho >>'%s'\ncase $(wc -l <'%[1]s') in\n", counter)
 	for i, script := range scripts {
-		program += fmt.Sprintf("%d) %s;;\n", i+1, script)
+		fmt.Fprintf(&program, "%d) %s;;\n", i+1, script)
 	}
-	require.NoError(t, os.WriteFile(filepath.Join(dir, Qemu), []byte(program+"esac\n"), 0o755))
+	program.WriteString("esac\n")
+	require.NoError(t, os.WriteFile(filepath.Join(dir, Qemu), program.Bytes(), 0o755))
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 
 	return func() int {
