@@ -137,6 +137,13 @@ func TestSummaryOfASkip(t *testing.T) {
 
 // TestRun runs the real go command on this package and on one that does not exist. It passes the
 // Makefile's flags, so that it finds the standard library in the build cache.
+func TestOneExtraJobUnlessTheUserChoosesANumber(t *testing.T) {
+	assert.Equal(t, []string{"-p=3"}, jobs(2, ""))
+	assert.Equal(t, []string{"-p=9"}, jobs(8, "-buildvcs=auto -skip=TestA"))
+	assert.Empty(t, jobs(2, "-buildvcs=auto -p=1"))
+	assert.Empty(t, jobs(2, "--p=1"))
+}
+
 func TestRun(t *testing.T) {
 	var out strings.Builder
 	if err := run(t.Context(), []string{"-trimpath", "-vet=off", "-run", "^TestReport$", "."}, &out, true); err != nil {
