@@ -67,15 +67,41 @@ func TestSweepSparesARunningPodWithARebuiltRecord(t *testing.T) {
 	f.pod(networks, "neta")
 	f.ok("ADD")
 	f.damageLastLine()
-	sweepAll := func() {
-		require.NoError(t, os.Remove(filepath.Join(f.state, "boot")))
-		f.ok("DEL", "CNI_CONTAINERID=other")
-	}
 
-	sweepAll()
+	f.sweepAll()
 	assert.Contains(t, strings.Join(f.files(f.hold), " "), "cid1-net1")
 
 	f.removeNetns()
-	sweepAll()
+	f.sweepAll()
 	f.wantClean()
+}
+
+// The path of the network namespace exists in both cases, so it does not show that the pod runs.
+func TestSweepUndoesARebuiltRecordWhosePodHasEnded(t *testing.T) {
+	for name, end := range map[string]func(*journal.State){
+		"the node has rebooted": func(st *journal.State) { st.Intents[0].FormerBoot = "earlier boot" },
+		"its cleanup has begun": func(st *journal.State) {
+			st.Phases = append(st.Phases, journal.Phase{Phase: journal.Undoing, Item: journal.WholeCall})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newRunning(t)
+			f.pod(networks, "neta")
+			f.ok("ADD")
+			f.damageLastLine()
+			f.sweepAll()
+			f.rewrite("cid1-eth0", end)
+
+			f.sweepAll()
+
+			f.wantClean()
+		})
+	}
+}
+
+// sweepAll makes a call whose sweep looks at every record.
+func (f *fixture) sweepAll() {
+	f.t.Helper()
+	require.NoError(f.t, os.Remove(filepath.Join(f.state, "boot")))
+	f.ok("DEL", "CNI_CONTAINERID=other")
 }
