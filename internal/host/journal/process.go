@@ -21,8 +21,8 @@ func Self() Process {
 	return Process{PID: os.Getpid(), Start: s.Start}
 }
 
-// Alive reports whether p is running. A reused PID does not count, nor does a zombie, which holds no
-// descriptors.
+// Alive reports whether p is running. A reused PID does not count, nor does a zombie whose threads have
+// all ended, which holds no descriptors.
 func Alive(p Process) bool {
 	s, err := proc.ReadStat(p.PID)
 	return err == nil && s.Start == p.Start && s.Alive

@@ -14,7 +14,7 @@ import (
 // Stat holds fields of /proc/PID/stat.
 type Stat struct {
 	Name          string
-	Alive         bool // false for a zombie
+	Alive         bool // false once all threads have ended
 	Parent, Group int
 	Start         uint64 // clock ticks since boot; it tells a reused PID apart
 }
@@ -37,11 +37,16 @@ func parseStat(line string) (Stat, error) {
 	}
 	parent, parentErr := strconv.Atoi(fields[1])
 	group, groupErr := strconv.Atoi(fields[2])
+	threads, threadsErr := strconv.Atoi(fields[17])
 	start, startErr := strconv.ParseUint(fields[19], 10, 64)
-	if err := errors.Join(parentErr, groupErr, startErr); err != nil {
+	if err := errors.Join(parentErr, groupErr, threadsErr, startErr); err != nil {
 		return Stat{}, fmt.Errorf("parse process stat: %w", err)
 	}
-	return Stat{Name: line[open+1 : end], Alive: fields[0] != "Z" && fields[0] != "X", Parent: parent, Group: group, Start: start}, nil
+
+	// The state is that of the main thread, which can end before the others.
+	mainThreadEnded := fields[0] == "Z" || fields[0] == "X"
+	alive := !mainThreadEnded || threads > 1
+	return Stat{Name: line[open+1 : end], Alive: alive, Parent: parent, Group: group, Start: start}, nil
 }
 
 // PIDs lists the visible processes.

@@ -81,7 +81,7 @@ func KillGroups(ctx context.Context, lock *os.File, groups ...Group) error {
 type groupKiller struct {
 	groups map[int]uint64 // group ID to its leader's start time
 	lock   *os.File
-	known  map[int]uint64 // group members seen so far: pid to start time
+	known  map[int]uint64 // holders and group members seen so far: PID to start time
 }
 
 // pass kills the remaining processes and returns their number.
@@ -98,6 +98,15 @@ func (k *groupKiller) pass() (int, error) {
 		return 0, err
 	}
 	maps.Copy(victims, members)
+
+	// A killed process stops showing the lock before it has ended.
+	for pid, start := range k.known {
+		if journal.Alive(journal.Process{PID: pid, Start: start}) {
+			victims[pid] = start
+		}
+	}
+	maps.Copy(k.known, victims)
+
 	for pid, start := range victims {
 		if err := kill(pid, start); err != nil {
 			return 0, err
@@ -140,7 +149,6 @@ func (k *groupKiller) members(holders map[int]uint64) (map[int]uint64, error) {
 			members[pid] = s.Start
 		}
 	}
-	maps.Copy(k.known, members)
 	return members, nil
 }
 

@@ -308,8 +308,11 @@ func TestKillGroupWithoutLeader(t *testing.T) {
 			if err := delegate.KillGroups(t.Context(), lock, g); err != nil {
 				t.Fatal(err)
 			}
-			if alive(child) || alive(f.records(false)[1].PID) || !free(t, lock) {
-				t.Error("something was left")
+			if second := f.records(false)[1].PID; alive(child) || alive(second) {
+				t.Errorf("child alive: %v, second delegate alive: %v; want neither", alive(child), alive(second))
+			}
+			if !free(t, lock) {
+				t.Error("the lock is still held")
 			}
 		})
 	}
