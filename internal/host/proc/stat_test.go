@@ -21,6 +21,21 @@ func TestStatNameMayLookLikeFields(t *testing.T) {
 	}
 }
 
+func TestZombieIsAliveWhileOtherThreadsRun(t *testing.T) {
+	withThreads := func(count string) string {
+		return "42 (a) Z" + strings.Replace(statFields, " 20 0 1 ", " 20 0 "+count+" ", 1)
+	}
+
+	for count, want := range map[string]bool{"1": false, "2": true} {
+		if got, err := parseStat(withThreads(count)); err != nil || got.Alive != want {
+			t.Errorf("%s threads: alive = %v, %v; want %v", count, got.Alive, err, want)
+		}
+	}
+	if got, err := parseStat(withThreads("x")); err == nil {
+		t.Errorf("a malformed count of threads gives %+v, want an error", got)
+	}
+}
+
 func TestMalformedStatIsAnError(t *testing.T) {
 	line := "42 (a) S" + statFields
 	for _, bad := range []string{"", ")(", ") S" + statFields, "42 (a) S 1", strings.Replace(line, " 77 ", " x ", 1), strings.Replace(line, "123456", "-1", 1)} {
