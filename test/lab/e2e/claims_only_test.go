@@ -5,6 +5,8 @@ package e2e_test
 
 import (
 	"fmt"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -32,7 +34,7 @@ func TestCiliumMigrationGuide(t *testing.T) {
 	r.step("on a fresh cluster, with Cilium's CRD")
 	restoreCRD := r.useCRDWithoutStatus()
 	r.run(manual.Command(t, "migrate/cilium.md", "helm install"))
-	r.healthyWithoutCNI()
+	r.healthyWithoutCNI(true)
 	r.readyWithoutStatus()
 	r.useDriverAndRollBack()
 	r.withdraw()
@@ -43,7 +45,7 @@ func TestCiliumMigrationGuide(t *testing.T) {
 	r.run(manual.Command(t, "install.md", "helm install"))
 	r.turnOffCNITooEarly()
 	r.run(manual.Command(t, "migrate/cilium.md", "--wait --set networkDriver.enabled=true"))
-	r.healthyWithoutCNI()
+	r.healthyWithoutCNI(true)
 	r.prints(manual.Command(t, "migrate/cilium.md", "kubectl get ndnc -o wide"), r.node.Name+" … True True …")
 	r.useDriverAndRollBack()
 	r.withdraw()
@@ -111,19 +113,41 @@ func (r *manualRig) turnOffCNITooEarly() {
 	r.deleteNAD("bridge")
 }
 
-func (r *manualRig) healthyWithoutCNI() {
+// healthyWithoutCNI checks an installation whose driver is on or off. Doctor must warn about the pool if it has no
+// device, and about nothing else.
+func (r *manualRig) healthyWithoutCNI(driverOn bool) {
 	r.t.Helper()
-	for _, doctor := range []string{"weft doctor --cluster", nodeDoctor} {
-		r.wait(doctor+" to find nothing", func() error {
-			out, err := r.attempt(doctor)
-			if strings.Contains("\n"+out, "\nwarn") {
-				return fmt.Errorf("it warns:\n%s", out)
-			}
-			return err
-		})
+	dummyEnabled := r.hasDummyLinks()
+	var want []string
+	if !driverOn || !dummyEnabled {
+		want = append(want, "these pools have no device on any node: trial")
 	}
+	if !dummyEnabled {
+		want = append(want, "set deviceManagerConfigs.dummy.enabled")
+	}
+
+	r.warnsExactly("weft doctor --cluster", want...)
+	r.warnsExactly(nodeDoctor)
 	r.run(manual.Command(r.t, "install.md", "helm test"))
 	r.hasNoConflist()
+}
+
+// warnsExactly waits until a doctor command succeeds with one warning for each text, in that order.
+func (r *manualRig) warnsExactly(doctor string, want ...string) {
+	r.t.Helper()
+	r.wait(fmt.Sprintf("%s to have only the warnings %q", doctor, want), func() error {
+		out, err := r.attempt(doctor)
+		if err != nil {
+			return err
+		}
+
+		warnings := regexp.MustCompile(`(?m)^warn .*`).FindAllString(out, -1)
+		if !slices.EqualFunc(warnings, want, strings.Contains) {
+			return fmt.Errorf("it prints:\n%s", out)
+		}
+		r.step("%s\n%s", doctor, out)
+		return nil
+	})
 }
 
 func (r *manualRig) useDriverAndRollBack() {
@@ -142,7 +166,7 @@ func (r *manualRig) useDriverAndRollBack() {
 	}
 	r.run(manual.Command(r.t, "migrate/cilium.md", "networkDriver.enabled=false"))
 	r.offers(0)
-	r.healthyWithoutCNI()
+	r.healthyWithoutCNI(false)
 }
 
 func (r *manualRig) withdraw() {
