@@ -85,8 +85,10 @@ func TestEmptyDevicePools(t *testing.T) {
 		"has a device":          {objects: []string{config("n1", ready), slice(own, "n1", device.SlicePool("n1", "vfs"), "{name: a}")}},
 		"published by Cilium":   {objects: []string{config("n1", ""), slice(own, "n1", "vfs", "{name: a}")}},
 		"empty":                 {objects: []string{config("n1", ready), slice(own, "n1", device.SlicePool("n1", "vfs"), "")}, warns: true, emptyOnN1: true},
-		"another driver's pool": {objects: []string{config("n1", ready), slice("gpu.example.com", "n1", "vfs", "{name: a}")}, warns: true, emptyOnN1: true},
+		"another driver's pool": {objects: []string{config("n1", ready), slice("gpu.example.com", "n1", "vfs", "{name: a}")}, warns: true, emptyOnN1: true, off: true},
 		"the driver is off":     {objects: []string{config("n1", "")}, warns: true, emptyOnN1: true, off: true},
+		"turned off later":      {objects: []string{config("n1", ready)}, warns: true, emptyOnN1: true, off: true},
+		"a CRD without status":  {objects: []string{config("n1", ""), slice(own, "n1", device.SlicePool("n1", "vfs"), "")}, warns: true, emptyOnN1: true},
 		"only n2 has the NIC":   {objects: []string{config("n1", ready), config("n2", ready), onN2(agent), slice(own, "n2", device.SlicePool("n2", "vfs"), "{name: a}")}, emptyOnN1: true},
 		"n2 has no agent":       {objects: []string{config("n1", ready), config("n2", ready)}, emptyOnN1: true},
 	} {
