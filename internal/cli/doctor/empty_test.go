@@ -105,3 +105,54 @@ func TestEmptyDevicePools(t *testing.T) {
 		})
 	}
 }
+
+func TestEmptyPoolRemedyCoversEveryPoolAndNode(t *testing.T) {
+	const (
+		filterOnly = "fix: check the pool's filter"
+		lacksB     = "fix: there is no ResourceSlice for pool b on node n1, so check that the Helm value networkDriver.enabled"
+	)
+	config := func(node string) string {
+		return fmt.Sprintf(`{kind: CiliumNetworkDriverNodeConfig, metadata: {name: %s},
+  spec: {deviceManagerConfigs: {sriov: {enabled: true}}, pools: [{name: a, filter: {}}, {name: b, filter: {}}]}}`, node)
+	}
+	emptySlice := func(node, pool string) string {
+		return fmt.Sprintf("{kind: ResourceSlice, metadata: {name: %s-%s}, spec: {driver: networkdriver.cilium.io, nodeName: %[1]s, pool: {name: %[1]s/%[2]s}}}", node, pool)
+	}
+	onN2 := strings.NewReplacer("n1", "n2", "name: agent", "name: agent2").Replace
+	agent := doctortest.AgentPod("", "", "")
+	base := []string{doctortest.ReadyNode, agent, config("n1"), onN2(doctortest.ReadyNode), onN2(agent), config("n2")}
+
+	for name, c := range map[string]struct {
+		slices          []string
+		ofCluster, ofN1 string
+	}{
+		"both drivers run": {
+			slices:    []string{emptySlice("n1", "a"), emptySlice("n1", "b"), emptySlice("n2", "a"), emptySlice("n2", "b")},
+			ofCluster: filterOnly,
+			ofN1:      filterOnly,
+		},
+		"the second node has no slice": {
+			slices:    []string{emptySlice("n1", "a"), emptySlice("n1", "b")},
+			ofCluster: "fix: there is no ResourceSlice for pool a on node n2, pool b on node n2, so check",
+			ofN1:      filterOnly,
+		},
+		"the second pool has no slice": {
+			slices:    []string{emptySlice("n1", "a"), emptySlice("n2", "a"), emptySlice("n2", "b")},
+			ofCluster: lacksB,
+			ofN1:      lacksB,
+		},
+		"a long list is shortened": {
+			ofCluster: "for pool a on node n1, pool a on node n2, pool b on node n1 and 1 more, so check",
+			ofN1:      "for pool a on node n1, pool b on node n1, so check",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			api := doctortest.ServeObjects(t, slices.Concat(base, c.slices)...)
+			report, err := Cluster(t.Context(), api)
+			require.NoError(t, err)
+
+			assert.Contains(t, printed(t, report), c.ofCluster)
+			assert.Contains(t, printed(t, ExplainNode(t.Context(), "n1", nil, api)), c.ofN1)
+		})
+	}
+}

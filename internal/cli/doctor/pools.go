@@ -30,17 +30,24 @@ func poolOf(c get.NodeConfig, pool string) nodePool {
 // empty pool.
 type publishedPools map[nodePool]int
 
-// filled reports whether a pool of a node's configuration has a published device.
-func (p publishedPools) filled(c get.NodeConfig, pool string) bool { return p[poolOf(c, pool)] > 0 }
+// filled reports whether a pool has a published device.
+func (p publishedPools) filled(pool nodePool) bool { return p[pool] > 0 }
 
-// remedy returns the remedy for an empty pool of a configuration that has no known problem. It does not rely on the
-// configuration's conditions, because Cilium's CRD has none, and they stay after the driver is turned off.
-func (p publishedPools) remedy(c get.NodeConfig, pool string) string {
+// remedy returns the remedy for empty pools whose configurations have no known problem. It does not rely on the
+// configurations' conditions, because Cilium's CRD has none, and they stay after the driver is turned off.
+func (p publishedPools) remedy(empty []nodePool) string {
 	const checkFilter = "check the pool's filter, and that its device manager is enabled; on the node, weft get devices also lists unpublished devices"
-	if _, hasSlice := p[poolOf(c, pool)]; hasSlice {
+
+	var withoutSlice []string
+	for _, e := range empty {
+		if _, hasSlice := p[e]; !hasSlice {
+			withoutSlice = append(withoutSlice, "pool "+e.pool+" on node "+e.node)
+		}
+	}
+	if len(withoutSlice) == 0 {
 		return checkFilter
 	}
-	return "node " + c.Node + " has no ResourceSlice for pool " + pool + ", so check that the Helm value networkDriver.enabled is true; if it is, " + checkFilter
+	return "there is no ResourceSlice for " + output.Some(withoutSlice) + ", so check that the Helm value networkDriver.enabled is true; if it is, " + checkFilter
 }
 
 // readPublishedPools reads the ResourceSlices that match a field selector, which may be empty. If it cannot, known
@@ -73,27 +80,38 @@ func (r *Report) nodePools(ctx context.Context, api *rest.Client, c get.NodeConf
 		return
 	}
 	published, known := r.readPublishedPools(ctx, api, "spec.nodeName="+c.Node)
-	empty := slices.DeleteFunc(slices.Clone(c.Pools), func(pool string) bool { return published.filled(c, pool) })
-	if known && len(empty) > 0 {
-		r.Add(ResultInfo, checks.Devices, "the node publishes no device of pool "+strings.Join(empty, " or "), published.remedy(c, empty[0]))
+	if !known {
+		return
+	}
+
+	var names []string
+	var empty []nodePool
+	for _, name := range c.Pools {
+		if pool := poolOf(c, name); !published.filled(pool) {
+			names = append(names, name)
+			empty = append(empty, pool)
+		}
+	}
+	if len(empty) > 0 {
+		r.Add(ResultInfo, checks.Devices, "the node publishes no device of pool "+strings.Join(names, " or "), published.remedy(empty))
 	}
 }
 
 // checkEmptyPools warns about each pool that has no device on any node. It leaves a pool to the other checks if one of
 // its nodes has a problem, because that node may have the devices.
 func (d *ClusterDoctor) checkEmptyPools(ctx context.Context, objects []rest.Object) {
-	configs := map[string][]get.NodeConfig{} // by pool
+	pools := map[string][]nodePool{} // by name
+	hasProblem := map[string]bool{}  // by node
 	for _, o := range objects {
 		c := get.ParseConfig(o)
-		for _, pool := range c.Pools {
-			configs[pool] = append(configs[pool], c)
+		hasProblem[c.Node] = c.Problem != "" || !d.agents[c.Node].Ready() || d.agents[c.Node].Removing()
+		for _, name := range c.Pools {
+			pools[name] = append(pools[name], poolOf(c, name))
 		}
 	}
-	hasProblem := func(c get.NodeConfig) bool {
-		return c.Problem != "" || !d.agents[c.Node].Ready() || d.agents[c.Node].Removing()
-	}
-	maps.DeleteFunc(configs, func(_ string, all []get.NodeConfig) bool { return slices.ContainsFunc(all, hasProblem) })
-	if len(configs) == 0 {
+	onNodeWithProblem := func(pool nodePool) bool { return hasProblem[pool.node] }
+	maps.DeleteFunc(pools, func(_ string, all []nodePool) bool { return slices.ContainsFunc(all, onNodeWithProblem) })
+	if len(pools) == 0 {
 		return
 	}
 
@@ -101,13 +119,16 @@ func (d *ClusterDoctor) checkEmptyPools(ctx context.Context, objects []rest.Obje
 	if !known {
 		return
 	}
-	var empty []string
-	for _, pool := range slices.Sorted(maps.Keys(configs)) {
-		if !slices.ContainsFunc(configs[pool], func(c get.NodeConfig) bool { return published.filled(c, pool) }) {
-			empty = append(empty, pool)
+
+	var names []string
+	var empty []nodePool
+	for _, name := range slices.Sorted(maps.Keys(pools)) {
+		if !slices.ContainsFunc(pools[name], published.filled) {
+			names = append(names, name)
+			empty = append(empty, pools[name]...)
 		}
 	}
 	if len(empty) > 0 {
-		d.Add(ResultWarn, checks.Devices, "these pools have no device on any node: "+output.Some(empty), published.remedy(configs[empty[0]][0], empty[0]))
+		d.Add(ResultWarn, checks.Devices, "these pools have no device on any node: "+output.Some(names), published.remedy(empty))
 	}
 }

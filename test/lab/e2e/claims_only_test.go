@@ -167,7 +167,7 @@ func (r *manualRig) useDriverAndRollBack() {
 	r.run(manual.Command(r.t, "migrate/cilium.md", "networkDriver.enabled=false"))
 	r.offers(0)
 	r.healthyWithoutCNI(false)
-	r.prints("weft doctor --cluster", "fix: … no ResourceSlice for pool trial, … networkDriver.enabled …")
+	r.prints("weft doctor --cluster", "fix: … no ResourceSlice for pool trial on node "+r.node.Name+", … networkDriver.enabled …")
 }
 
 func (r *manualRig) withdraw() {
