@@ -48,6 +48,7 @@ func TestCiliumMigrationGuide(t *testing.T) {
 	r.healthyWithoutCNI(true)
 	r.prints(manual.Command(t, "migrate/cilium.md", "kubectl get ndnc -o wide"), r.node.Name+" … True True …")
 	r.useDriverAndRollBack()
+	r.conditionsOutliveDriver()
 	r.withdraw()
 	r.finishRemoval()
 }
@@ -168,6 +169,16 @@ func (r *manualRig) useDriverAndRollBack() {
 	r.offers(0)
 	r.healthyWithoutCNI(false)
 	r.prints("weft doctor --cluster", "fix: … no ResourceSlice for pool trial on node "+r.node.Name+", … networkDriver.enabled …")
+}
+
+// conditionsOutliveDriver checks the documented limit of the conditions, and the commands that the manual offers instead.
+func (r *manualRig) conditionsOutliveDriver() {
+	r.t.Helper()
+	r.prints(manual.Command(r.t, "migrate/cilium.md", "kubectl get ndnc -o wide"), r.node.Name+" … True True …")
+	r.prints("weft get configs", r.node.Name+" … True True …")
+
+	assert.NotContains(r.t, r.run(manual.Command(r.t, "migrate/cilium.md", "kubectl get resourceslices")), r.node.Name+"/trial")
+	r.prints("weft explain node "+r.node.Name, "info … the node publishes no device of pool trial")
 }
 
 func (r *manualRig) withdraw() {
