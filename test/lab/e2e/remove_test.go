@@ -111,8 +111,31 @@ func (r *rig) reinstall() {
 	if !apierrors.IsNotFound(err) {
 		r.t.Fatal(err)
 	}
+
+	r.agentsCollected()
+
 	if err := r.cp.InstallWeft(r.ctx()); err != nil {
 		r.t.Fatal(err)
 	}
 	r.agentReady()
+}
+
+// agentsCollected waits until the garbage collector has deleted the pods of a deleted DaemonSet. They may still be
+// terminating. After a restart of the API server, the collector lists the DaemonSets again. If a new one already has
+// the same name, the collector does not notice the deletion, and the old pods keep running.
+func (r *rig) agentsCollected() {
+	r.t.Helper()
+	r.wait("the garbage collector to delete the agents", func() error {
+		list, err := r.kube.CoreV1().Pods(agentNamespace).List(r.ctx(), metav1.ListOptions{LabelSelector: agentSelector})
+		if err != nil {
+			return err
+		}
+
+		for _, pod := range list.Items {
+			if pod.DeletionTimestamp == nil {
+				return errors.New("pod " + pod.Name + " is not terminating")
+			}
+		}
+		return nil
+	})
 }
