@@ -50,7 +50,8 @@ func (h *hold) claimable(n Network) bool {
 // claimHeld writes the claim before the leases, so that a lease without a claim shows that work is left.
 func (k *claimKeeper) claimHeld(ctx context.Context, u Use, n Network, held []*hold) error {
 	r := ipam.Request{Network: n.Name, CNIName: n.CNIName, Interface: u.Request.Interface, Space: n.Space, Ranges: n.Ranges, Sticky: true, VM: u.Request.VM}
-	claims, err := k.stickyClaims(ctx, u.Pod, []ipam.Request{r}, nil)
+	inAnySandbox := Owner{Pod: u.Pod} // the interface keeps its address, so it cannot take over another sandbox's claim
+	claims, err := k.stickyClaims(ctx, inAnySandbox, []ipam.Request{r}, nil)
 	if err != nil || claims[0] == nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/weftnet/weft/internal/ipam"
@@ -54,12 +55,41 @@ func TestStickyAddressesFollowTheirNetworks(t *testing.T) {
 	}
 }
 
+// plug adds an interface to a running sandbox, as hot-plug does. The simulation keeps it in a record of its own.
+func (sc scene) plug(running *sandbox, r ipam.Request) *sandbox {
+	sc.t.Helper()
+	s := sc.startAdd(running.node, running.Pod, r)
+	s.Container = running.Container
+	require.NoError(sc.t, sc.wait(s).err)
+	return s
+}
+
+// After hot-plug, a pod's next sandbox can have a network under another interface name than the lost one.
+func TestNewSandboxWaitsForItsAddressUnderAnotherInterfaceName(t *testing.T) {
+	sc := newScene(t)
+	pod := sc.replica("web-0")
+	lost := sc.add(sc.a, pod, stickyNetworks("backup,data")...)
+
+	refused := sc.wantAddError(ErrInUse, sc.a, pod, stickyNetworks("data")...)
+
+	blockers := ipam.BlockersOf(refused.err)
+	require.Len(t, blockers, 1)
+	assert.Equal(t, lost.Container, blockers[0].Container)
+	assert.Equal(t, lost.addrs[1], blockers[0].Address)
+
+	sc.del(lost)
+	next := sc.add(sc.a, pod, stickyNetworks("data")...)
+
+	assert.Equal(t, lost.addrs[1:], next.addrs)
+	assert.Len(t, sc.mem.claims, 2)
+}
+
 func TestNetworkAttachedTwiceHasTwoClaims(t *testing.T) {
 	sc := newScene(t)
 	first := sc.add(sc.a, sc.replica("web-0"), stickyNetworks("data")...)
 	plugged := stickyNetworks("data")[0]
 	plugged.Interface = "net2"
-	second := sc.add(sc.a, first.Pod, plugged)
+	second := sc.plug(first, plugged)
 	sc.del(first)
 	sc.del(second)
 	sc.run(time.Second)
