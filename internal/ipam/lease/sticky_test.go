@@ -98,6 +98,21 @@ func TestNetworkAttachedTwiceHasTwoClaims(t *testing.T) {
 	}
 }
 
+// A ResourceClaim's interface is prepared before the sandbox exists, so its holder names no sandbox.
+func TestInterfaceOfAResourceClaimOccupiesItsClaim(t *testing.T) {
+	sc := newScene(t)
+	requests := stickyNetworks("data,data")
+	requests[1].Interface = "net2"
+	prepared := sc.startAdd(sc.a, sc.replica("web-0"), requests[0])
+	prepared.Container = ""
+	require.NoError(t, sc.wait(prepared).err)
+
+	attached := sc.add(sc.a, prepared.Pod, requests[1])
+
+	assert.NotEqual(t, prepared.addrs, attached.addrs)
+	assert.Len(t, sc.mem.claims, 2)
+}
+
 func TestStickyPodIgnoresClaimsOfOtherPods(t *testing.T) {
 	sc := newScene(t)
 	other := sc.add(sc.a, sc.replica("web-0.x-1"), sticky(sparse))
