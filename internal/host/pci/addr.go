@@ -5,25 +5,22 @@ package pci
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
+	"sync"
 )
 
 // Addr is the address of a PCI function, as sysfs writes it: "0000:03:00.1".
 type Addr string
 
+var addrPattern = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^[0-9a-f]{4,8}:[0-9a-f]{2}:[01][0-9a-f]\.[0-7]$`)
+})
+
 // ParseAddr validates a lower-case domain:bus:device.function address, as used in sysfs.
 func ParseAddr(s string) (Addr, error) {
-	bad := fmt.Errorf("%q is not a PCI address such as 0000:03:00.1", s)
-	domain, rest, ok := strings.Cut(s, ":")
-	const least, most, tail = 4, 8, len("03:00.1")
-	if !ok || len(domain) < least || len(domain) > most || len(rest) != tail {
-		return "", bad
-	}
-	if rest[2] != ':' || rest[5] != '.' || rest[6] > '7' || rest[3] > '1' {
-		return "", bad
-	}
-	if strings.Trim(domain+rest[:2]+rest[3:5]+rest[6:], "0123456789abcdef") != "" {
-		return "", bad
+	if !addrPattern().MatchString(s) {
+		return "", fmt.Errorf("%q is not a PCI address such as 0000:03:00.1", s)
 	}
 	return Addr(s), nil
 }
