@@ -43,7 +43,7 @@ func (d *NodeDoctor) readConfs() {
 		return
 	}
 	for _, e := range entries {
-		if e.IsDir() || e.Name() == conflist.AliasFile || !slices.Contains([]string{".conf", ".conflist", ".json"}, filepath.Ext(e.Name())) {
+		if e.IsDir() || e.Name() == conflist.FormerFile || !slices.Contains([]string{".conf", ".conflist", ".json"}, filepath.Ext(e.Name())) {
 			continue
 		}
 		c := d.FS.ReadConf(filepath.Join(d.ConfDir, e.Name()))

@@ -349,7 +349,7 @@ func (m *migration) checkDefaultNetwork() {
 // compareDefault checks that Multus' default network is the one Weft would use.
 func (m *migration) compareDefault(check checks.Name, path, name string) {
 	object := "file " + m.file
-	if field := m.fieldThatCallsWeft(); field != "" && !m.Files[0].Weft() {
+	if field, _ := multus.WeftAsPrimary(m.keys, m.ConfData); field != "" && !m.Files[0].Weft() {
 		m.AddAt(doctor.ResultFault, check, object, field, "points to Weft's own configuration: each pod would be attached twice", conflist.MultusCallsWeftRemedy)
 		return
 	}
@@ -363,15 +363,6 @@ func (m *migration) compareDefault(check checks.Name, path, name string) {
 		return
 	}
 	m.OK(check, "Weft uses %s (network %s)", path, name)
-}
-
-// fieldThatCallsWeft returns the field that makes Weft the default network of Multus, or "".
-func (m *migration) fieldThatCallsWeft() string {
-	if filepath.Base(m.keys.Text("clusterNetwork")) == conflist.AliasFile { // even if that file is missing
-		return "clusterNetwork"
-	}
-	field, _ := multus.WeftAsPrimary(m.keys, m.ConfData)
-	return field
 }
 
 // checkChained warns about plugins that run only because they are in Multus' file.

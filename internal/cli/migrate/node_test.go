@@ -270,10 +270,6 @@ func TestMigrateFiles(t *testing.T) {
 			edit:  func(h *host) { h.Write(etc+multus.Before, doctortest.OwnConf); h.Write("run/crio/crio.sock", "") },
 			wants: []string{"warn conf order: when CRI-O restarts", "warn multus programs: multus-shim"},
 		},
-		"Multus calls Weft's alias": {
-			edit:  func(h *host) { h.setMultusKeys("clusterNetwork", `"/host/etc/cni/net.d/zz-weft.conflist"`) },
-			wants: []string{"fault default network: clusterNetwork: points to Weft's own configuration"},
-		},
 		"SELinux": {
 			edit:  func(h *host) { h.Write("sys/fs/selinux/enforce", "1") },
 			wants: []string{"info selinux: the node enforces SELinux"},

@@ -20,7 +20,7 @@ import (
 // IsCopy reports whether p, read from the given file, is another installer's copy with plugins of its
 // own, as opposed to a file that Weft wrote.
 func (p Published) IsCopy(path string) bool {
-	return len(p.appended) > 0 && p.PrimaryConf != "" && !strings.Contains(filepath.Base(path), aliasName)
+	return len(p.appended) > 0 && p.PrimaryConf != "" && !strings.Contains(filepath.Base(path), ownName)
 }
 
 // Appended returns the types of the plugins that others added after weft-cni.

@@ -81,7 +81,7 @@ func parsePrimary(f File) ([]byte, error) {
 	}
 	name, plugins := outline(f.Data)
 	// Check this first, so that an invalid Weft file is still recognized.
-	if name == aliasName || (len(plugins) > 0 && facts.IsMetaPlugin(plugins[0].Text("type"))) {
+	if name == ownName || (len(plugins) > 0 && facts.IsMetaPlugin(plugins[0].Text("type"))) {
 		return nil, fmt.Errorf("%s %w", object, errOwn)
 	}
 	for _, raw := range f.Chained {

@@ -9,7 +9,7 @@ import "path/filepath"
 func (p Published) ByAgent(path string) bool { return p.PrimaryConf != "" && !p.IsCopy(path) }
 
 // Leftover returns the name of the first conflist that an agent has published in confDir, or "". It ignores
-// AliasFile, which sorts after the primary network's file.
+// FormerFile, which sorts after the primary network's file.
 func Leftover(confDir string) string {
 	for _, f := range (Options{ConfDir: confDir}).scan().others {
 		if p, err := Read(f.Data); err == nil && p.ByAgent(f.Path) {

@@ -96,7 +96,7 @@ func TestRemovalKeepsAppendedPlugins(t *testing.T) {
 			t.Run(name+" "+how, func(t *testing.T) {
 				h := installed(t)
 				c.install(h)
-				h.appendPlugin(conflist.AliasFile, "stale")
+				h.appendPlugin(conflist.FormerFile, "stale")
 				remove(h)
 				h.wantChains(c.want...)
 				for _, kind := range strings.Fields(c.want[0])[2:] {

@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"github.com/containernetworking/cni/libcni"
-
-	"github.com/weftnet/weft/internal/agent/cni/conflist"
 )
 
 // wantList checks a file as the runtime loads it.
@@ -23,13 +21,11 @@ func (n *node) wantList(file, name string, disableGC bool, plugins int) {
 	}
 }
 
-func TestConflistHasThePrimarysNameAndTheAliasWefts(t *testing.T) {
+func TestConflistHasThePrimarysName(t *testing.T) {
 	n := publishedNode(t, confA)
 	n.wantList(ownFile, "a", false, 1)
-	n.wantList(conflist.AliasFile, "weft", true, 1)
 	n.must(appendPlugin(n.at(ownFile), `{"type":"istio-cni"}`))
 	n.pass(time.Second)
-	n.wantList(conflist.AliasFile, "weft", true, 2)
 	n.write("05-b.conf", confB)
 	n.pass(time.Second)
 	n.wantList(ownFile, "b", false, 2)
@@ -51,19 +47,4 @@ func TestGCIsDisabledWhileAnotherFileIsFirst(t *testing.T) {
 	n.must(os.Remove(n.at("00-multus.conf")))
 	n.wantChain("pa weft-cni")
 	n.wantList(ownFile, "a", false, 1)
-}
-
-func TestAliasIsRestoredAtMostOnceASecond(t *testing.T) {
-	n := publishedNode(t, confA)
-	restored := 0
-	for range 20 {
-		n.must(os.RemoveAll(n.at(conflist.AliasFile)))
-		n.pass(250 * time.Millisecond)
-		if _, err := os.Stat(n.at(conflist.AliasFile)); err == nil {
-			restored++
-		}
-	}
-	if restored != 5 {
-		t.Errorf("restored %d times in 5 s, want 5", restored)
-	}
 }
