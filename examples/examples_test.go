@@ -43,7 +43,7 @@ type example struct {
 }
 
 const isolated = `namespaceIsolation forbids pods in namespace "blue" to use networks in "red"; add that namespace to ` +
-	`globalNamespaces (now "default,shared") or use a network in the pod's namespace (CNI error code 7)`
+	`globalNamespaces (now "default,shared") or use a network in the pod's namespace [InvalidNetworks] (CNI error code 7)`
 
 func examples() []example {
 	return []example{

@@ -39,7 +39,7 @@ func (p *process) cpu(t testing.TB) (total time.Duration) {
 }
 
 // BenchmarkIdleAgent measures a minute of an agent without pods, beside 250 links and 5,000 addresses. With
-// -baseline, an agent of that release runs at the same time. The target is twice the CPU time of 0.5.0.
+// -baseline, an agent of that release runs at the same time. The target is 10% more CPU time than the previous release.
 func BenchmarkIdleAgent(b *testing.B) {
 	rigs := []*policyRig{{lossRig: &lossRig{rig: newRig(b)}}}
 	if *baseline != "" {

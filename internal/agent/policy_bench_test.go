@@ -51,7 +51,7 @@ func median(all []time.Duration) float64 {
 }
 
 // BenchmarkPolicyADD alternates between the ADD of a selected pod and one on a node without policy.enabled. With
-// -baseline, that other node runs the given release, with policies. The target for 250 pods is 10% more than 0.6.0.
+// -baseline, that other node runs the given release, with policies. The target for 250 pods is 10% more than the previous release.
 func BenchmarkPolicyADD(b *testing.B) {
 	for _, size := range []struct{ peers, pods int }{{10, 1}, {1000, 1}, {10, 250}} {
 		b.Run(fmt.Sprint("peers=", size.peers, "/pods=", size.pods), func(b *testing.B) {

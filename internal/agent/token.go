@@ -49,6 +49,6 @@ func (a *Agent) confirmRefusal(ctx context.Context) bool {
 func (a *Agent) nameRefusal(e *protocol.Error) {
 	if a.cluster.API().Refused() && e.Code == uint(cnierr.TryLater) {
 		e.Detail.Cause = cause.TokenRefused
-		e.Msg += "; " + tokenRefused + cause.TokenRefused.Tag()
+		e.Msg += "; " + tokenRefused
 	}
 }

@@ -8,7 +8,7 @@ import "strings"
 const bootSeparator = "@"
 
 // TokenInBoot adds the node's boot ID to a random token. A lease thus shows in which boot its holder was made, also
-// after the node has lost its records. Releases up to 0.10.0 compare such a token like any other.
+// after the node has lost its records.
 func TokenInBoot(token, boot string) string { return token + bootSeparator + boot }
 
 // RebootBetween reports whether two tokens of one node are known to be from different boots.

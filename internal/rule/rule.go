@@ -4,7 +4,7 @@
 // Package rule names the mistakes that Weft's validators find, and defines their common result.
 //
 // A rule's ID is public: users pass it to weft lint --ignore, write it in annotations and match it in
-// JSON output. Never rename or remove one, and never give it another meaning.
+// JSON output. Renaming or removing one needs an upgrade step.
 package rule
 
 import (

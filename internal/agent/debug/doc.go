@@ -19,6 +19,6 @@
 //   - Only root and the agent's own user are served, whatever the socket's mode.
 //   - A response has at most MaxAnswer bytes. A truncated list says how many items it omits.
 //   - A slow client does not block others.
-//   - JSON fields are added but never renamed or removed, and lists are never null.
+//   - The CLI of the previous and the next release can read each response. Lists are never null.
 //   - Network configurations are not served, because they may contain secrets.
 package debug

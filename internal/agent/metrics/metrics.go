@@ -3,7 +3,7 @@
 
 // Package metrics defines the agent's Prometheus metrics, documented in docs/reference/metrics.md.
 //
-// Names and labels are stable, and label cardinality is bounded. Values that another component already
+// The manual shows the names and labels, and label cardinality is bounded. Values that another component already
 // keeps are read through Sources on each scrape instead of being counted twice.
 package metrics
 

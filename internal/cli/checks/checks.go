@@ -3,7 +3,7 @@
 
 // Package checks lists the names of the checks of doctor, doctor --migrate and explain node.
 //
-// Scripts select on these names in the JSON output, so never remove or rename one. Add a new one to
+// Scripts select on these names in the JSON output, so a rename needs an upgrade step. Add a new one to
 // docs/reference/cli.md too.
 package checks
 

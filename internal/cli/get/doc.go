@@ -4,5 +4,5 @@
 // Package get lists networks, pods, devices, claims and VMs, using either the
 // API server or a node's agent. Lists in JSON output are never null.
 //
-// The JSON keys are public: add new ones, but never rename or remove one.
+// Scripts read the JSON keys, so renaming or removing one needs an upgrade step.
 package get

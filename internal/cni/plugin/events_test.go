@@ -4,12 +4,15 @@
 package plugin_test
 
 import (
+	"encoding/json"
+	"strings"
 	"testing"
 
 	"github.com/weftnet/weft/internal/cause"
 )
 
 // weft explain reads the cause from the event's Detail, so it must survive each hop between weft-cni and the agent.
+// That event can be lost, so the error that the kubelet reports names the cause too.
 func TestEventsOfFailuresHaveTheirCause(t *testing.T) {
 	const lan = bridgeOnLAN + `,"ipam":{"type":"weft-ipam","order":"lowest",`
 	net1 := cause.Detail{Network: "default/neta", Interface: "net1"}
@@ -35,7 +38,14 @@ func TestEventsOfFailuresHaveTheirCause(t *testing.T) {
 	} {
 		s.agent.Network("neta", `{"cniVersion":"1.0.0","name":"neta",`+c.config+`}`)
 		s.agent.Ask(c.networks)
-		_ = s.command("ADD").Run() // the event shows the failure
+		var printed cniError
+		if err := json.Unmarshal([]byte(s.run("ADD").stdout), &printed); err != nil {
+			t.Fatalf("%s: got %v, want a CNI error", c.config, err)
+		}
+		if id := c.want.Cause; id != "" && (!strings.HasSuffix(printed.Msg, id.Tag()) || strings.Count(printed.Msg, id.Tag()) != 1) {
+			t.Errorf("%s: got the error %q, want one tag %s at its end", c.config, printed.Msg, id)
+		}
+
 		events := s.agent.Warned()
 		if len(events) != 1 {
 			t.Fatalf("%s: got the events %+v, want one", c.config, events)

@@ -3,7 +3,7 @@
 
 // Package metrics defines the operator's Prometheus metrics; see docs/reference/metrics.md.
 //
-// Names and labels are stable. User-controlled label values name a cluster config or an address pool.
+// The manual shows the names and labels. User-controlled label values name a cluster config or an address pool.
 // Controller state is read at scrape time.
 package metrics
 

@@ -4,8 +4,7 @@
 // Package snapshot merges a VM's sources into a VM, the view that the agent, its debug socket and
 // the CLI share, and compares it with the VMI's status.
 //
-// The package does no I/O. VM's JSON is a stable format: fields are only added, and lists are
-// never null.
+// The package does no I/O. Scripts read VM's JSON form, whose lists are never null.
 package snapshot
 
 import (

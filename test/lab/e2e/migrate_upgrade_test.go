@@ -4,27 +4,16 @@
 package e2e_test
 
 import (
-	"errors"
 	"strings"
 
 	"github.com/weftnet/weft/test/manual"
 )
 
-// releaseWithoutPolicies is 0.3.0, whose agent ignores policy.enabled.
-const releaseWithoutPolicies = "d12437372ca35ee73da8b68546e28c14489771b3"
-
-const denyOnData = `
-apiVersion: k8s.cni.cncf.io/v1beta1
-kind: MultiNetworkPolicy
-metadata: {name: deny, annotations: {k8s.v1.cni.cncf.io/policy-for: data}}
-spec: {podSelector: {}, policyTypes: [Ingress]}
-`
-
 // upgradeAfterMigration checks that the manual's upgrade replaces the image, that a pinned image is
 // reported, and that the remedy works.
 func (r *guideRig) upgradeAfterMigration() {
 	const repository = "localhost/weft/weft"
-	old, err := r.builder().Release(r.t.Context(), releaseWithoutPolicies)
+	old, err := r.builder().Release(r.t.Context(), previousRelease)
 	if err == nil {
 		err = r.cp.LoadImage(r.t.Context(), old.Image)
 	}
@@ -32,7 +21,7 @@ func (r *guideRig) upgradeAfterMigration() {
 		r.t.Fatal(err)
 	}
 	r.shell("ctr --namespace=k8s.io images tag --force " + repository + ":dev " + repository + ":next")
-	r.shell("ctr --namespace=k8s.io images tag --force " + repository + ":" + old.Commit + " " + repository + ":0.3.0")
+	r.shell("ctr --namespace=k8s.io images tag --force " + repository + ":" + old.Commit + " " + repository + ":pinned")
 	upgrade := func(command, wantTag string) string {
 		r.t.Helper()
 		notes := r.asReader(command)
@@ -51,25 +40,16 @@ func (r *guideRig) upgradeAfterMigration() {
 	}
 	r.wantConnected("client", "server")
 
-	// The operator is left out, because the API server cannot reach its webhook without kube-proxy.
-	notes := upgrade(manual.Command(r.t, "operations/upgrade.md", "helm upgrade")+" --set image.tag=0.3.0,policy.enabled=true,operator.enabled=false", "0.3.0")
-	has(r.t, notes, "image.tag is 0.3.0, but this chart is for version 0.4.2", "policy.enabled has no effect")
-	r.pipe(denyOnData, "kubectl apply -f -")
-	r.prints("weft doctor --cluster", "fault versions policy.enabled has no effect on "+r.node.Name+"…")
+	notes := upgrade(manual.Command(r.t, "operations/upgrade.md", "helm upgrade")+" --set image.tag=pinned", "pinned")
+	has(r.t, notes, "image.tag is pinned, but this chart is for version 0.4.2")
 	r.wantConnected("client", "server")
 
 	upgrade(manual.Command(r.t, "operations/upgrade.md", "helm upgrade weft $CHART -n kube-system --reset-then-reuse-values --wait --set image."), "next")
-	r.wait("the policy to deny the connection", func() error {
-		if r.sendTCP(r.get("client"), r.get("server"), r.address(r.get("server"), "net1", "10.94.0."), 1) == nil {
-			return errors.New("it is still allowed")
-		}
-		return nil
-	})
+	r.wantConnected("client", "server")
 	r.wantHealthy(r.run("weft doctor --cluster"))
 
 	r.chart = r.packageChart("0.4.3", "dev") // the tag does not stay pinned
 	upgrade(manual.Command(r.t, "operations/upgrade.md", "helm upgrade"), "dev")
-	r.run("kubectl delete multi-networkpolicies --all")
 	r.remove("client", "server")
 	r.wantOnly()
 }
