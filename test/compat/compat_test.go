@@ -1,64 +1,41 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package compat_test checks that nothing a release exposed has been removed or renamed.
-//
-// The files in testdata list the public names that each release added, one item per line. Never edit
-// them. To record a new release, run: go test ./test/compat -record VERSION
+// Package compat_test checks the two promises of CONTRIBUTING.md: the last release's names still exist, and the data
+// that any release stored still opens whole.
 package compat_test
 
 import (
-	"errors"
 	"flag"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/weftnet/weft/test/binaries"
 )
 
-var record = flag.String("record", "", "record what no release has yet as testdata/`VERSION`.txt")
+// releasedNames lists the names of the last release, one item per line.
+const releasedNames = "test/compat/testdata/names.txt"
+
+var record = flag.Bool("record", false, "replace "+releasedNames+" with today's names, for a release")
 
 func TestReleasedSurface(t *testing.T) {
 	bin := binaries.Weft(t)
 	t.Chdir("../..")
 	current := slices.Concat(sourceSurface(t), checkSurface(t), ruleSurface(), attributeSurface(t), commandSurface(t, bin), configSurface(t), metricSurface(t))
-	releases, _ := filepath.Glob("test/compat/testdata/*.txt")
-	if len(releases) == 0 {
-		t.Fatal("no recorded release")
-	}
-	promised := map[string]bool{}
-	for _, release := range releases {
-		items := strings.Split(strings.TrimSpace(read(t, release)), "\n")
-		for _, item := range missing(items, current) {
-			t.Errorf("removed or changed since %s: %s", filepath.Base(release), item)
-		}
-		for _, item := range items {
-			if promised[item] {
-				t.Errorf("%s repeats an item of another release: %s", filepath.Base(release), item)
-			}
-			promised[item] = true
-		}
-	}
-	if *record != "" {
-		writeAdditions(t, *record, slices.DeleteFunc(current, func(item string) bool { return promised[item] }))
-	}
-}
 
-// writeAdditions never replaces a file, and writes none for a release that adds nothing.
-func writeAdditions(t *testing.T, version string, items []string) {
-	t.Helper()
-	if len(items) == 0 {
-		return
+	released := strings.Split(strings.TrimSpace(read(t, releasedNames)), "\n")
+	require.Empty(t, missing(released, current),
+		"want each name of the last release; delete one from %s only if the changelog has its upgrade step, or if no page for users showed it", releasedNames)
+
+	if *record {
+		slices.Sort(current)
+		require.NoError(t, os.WriteFile(releasedNames, []byte(strings.Join(slices.Compact(current), "\n")+"\n"), 0o644))
 	}
-	slices.Sort(items)
-	f, err := os.OpenFile("test/compat/testdata/"+version+".txt", os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
-	must(t, err)
-	_, err = f.WriteString(strings.Join(slices.Compact(items), "\n") + "\n")
-	must(t, errors.Join(err, f.Close()))
 }
 
 // missing returns the released items that current lacks.

@@ -22,7 +22,7 @@ import (
 )
 
 // previousRelease is the commit of the newest release. TestUpgrade and TestChaos start from it.
-const previousRelease = "d5e181f9bb81c215695ba3ce0321345ed07b2aa0"
+const previousRelease = "32d779cfdd7a69329cf9ba67cf22cfade2448fc4"
 
 const upgradePools = `
 apiVersion: cilium.io/v2alpha1
