@@ -164,7 +164,7 @@ func (r *brokenRig) otherPluginDirectory() {
 	} else {
 		found = r.find(`directories.cniBin=(\S+)`, text)
 	}
-	r.helm("upgrade", "--reuse-values", "--set=directories.cniBin="+found)
+	r.helm("upgrade", "--reset-then-reuse-values", "--set=directories.cniBin="+found)
 	r.running("plain")
 	r.create("attached", "bridge")
 	r.hasNetworks(r.running("attached"), 1)

@@ -101,7 +101,7 @@ func (r *manualRig) turnOffCNITooEarly() {
 	r.create("plain", "")
 	r.create("attached", "bridge")
 	r.hasNetworks(r.running("plain", "attached"), 1)
-	r.helm("upgrade", "--reuse-values", "--set=agent.config.cni.enabled=false")
+	r.helm("upgrade", "--reset-then-reuse-values", "--set=agent.config.cni.enabled=false")
 	for _, doctor := range []string{"weft doctor --cluster", nodeDoctor} {
 		r.prints(doctor, "fault … 00-weft.conflist still makes the runtime call Weft…\n…remove.md#turn-off-only-cni")
 	}

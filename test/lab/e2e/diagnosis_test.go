@@ -29,7 +29,7 @@ func TestDiagnosis(t *testing.T) {
 	needs(t, twoNodes)
 	r := &diagnosisRig{ipamRig: newIPAMRig(t)}
 	r.other = r.otherNamespace()
-	r.helm("upgrade", "--reuse-values", "--set=ipam.enabled=true")
+	r.helm("upgrade", "--reset-then-reuse-values", "--set=ipam.enabled=true")
 	r.kubectl("--namespace="+agentNamespace, "rollout", "status", "daemonset/"+agentName, "--timeout="+r.timeout.String())
 	r.kubectl("create", "rolebinding", "tenant", "--clusterrole=edit", "--user=tenant")
 	stuck := startFailures(r.other)
@@ -200,7 +200,7 @@ func (r *diagnosisRig) missingDHCPDaemon() {
 	r.nad("dhcp", `{"cniVersion":"1.0.0","type":"macvlan","master":"data","mode":"bridge","ipam":{"type":"dhcp"}}`)
 	r.create("dhcp", "dhcp")
 	r.fails("dhcp", "DHCPFailed", "dhcpDaemon.enabled=true")
-	r.helm("upgrade", "--reuse-values", "--set=dhcpDaemon.enabled=true")
+	r.helm("upgrade", "--reset-then-reuse-values", "--set=dhcpDaemon.enabled=true")
 	r.ping(r.running("dhcp"), []string{"10.57.0.1"})
 	r.healthy("dhcp")
 	r.remove("dhcp")

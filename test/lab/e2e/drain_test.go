@@ -95,9 +95,9 @@ func TestOnlyNodeCanBeDrained(t *testing.T) {
 	r.installChart("--set=ipam.enabled=true,operator.webhook.enabled=false")
 	drain()
 
-	r.helm("upgrade", "--reuse-values", "--set=services.enabled=true")
+	r.helm("upgrade", "--reset-then-reuse-values", "--set=services.enabled=true")
 	r.says(0, "doctor --cluster", "operator.replicas=1")
-	r.helm("upgrade", "--reuse-values", "--set=operator.replicas=1")
+	r.helm("upgrade", "--reset-then-reuse-values", "--set=operator.replicas=1")
 	r.awaitQuietDoctor()
 	drain()
 }

@@ -75,7 +75,7 @@ func TestRemovalFromExcludedNode(t *testing.T) {
 	excluded := r.at(r.cp.Nodes()[1])
 	r.run(manual.Command(t, "install.md", "helm install"))
 	excluded.agentReady()
-	r.helm("upgrade", "--reuse-values", `--set=agent.nodeSelector.kubernetes\.io/hostname=`+r.node.Name)
+	r.helm("upgrade", "--reset-then-reuse-values", `--set=agent.nodeSelector.kubernetes\.io/hostname=`+r.node.Name)
 	r.withdraw()
 	r.prints("weft doctor --cluster", "warn … the removal does not reach "+excluded.node.Name+", …")
 	has(t, excluded.file(publishedConf), "weft-cni")

@@ -21,7 +21,7 @@ import (
 func TestLANFaults(t *testing.T) {
 	needs(t, twoNodes)
 	r := &diagnosisRig{ipamRig: newIPAMRig(t)}
-	r.helm("upgrade", "--reuse-values", "--set=ipam.enabled=true,policy.enabled=true,dhcpDaemon.enabled=true")
+	r.helm("upgrade", "--reset-then-reuse-values", "--set=ipam.enabled=true,policy.enabled=true,dhcpDaemon.enabled=true")
 	for _, set := range []string{agentName, "weft-dhcp"} {
 		r.kubectl("--namespace="+agentNamespace, "rollout", "status", "daemonset/"+set, "--timeout="+r.timeout.String())
 	}

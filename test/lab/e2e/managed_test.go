@@ -28,7 +28,7 @@ func TestManagedControlPlane(t *testing.T) {
 	r.run(installChart + `operator.enabled=true,operator.replicas=1,'operator.nodeSelector.kubernetes\.io/hostname'=` + r.node.Name)
 	r.webhookWorks()
 
-	const upgrade = "helm upgrade weft $CHART -n kube-system --reuse-values --wait --set "
+	const upgrade = "helm upgrade weft $CHART -n kube-system --reset-then-reuse-values --wait --set "
 	has(t, manual.Prose(t, "platforms/clouds.md", "Install"), "`--set operator.webhook.port=10250`", "`--set operator.hostNetwork=true`")
 	r.shell(`nft 'table ip managed { chain firewall { type filter hook forward priority 0; iifname mgmt ct state new tcp dport != {443, 10250} drop; }; }'`)
 	r.run("kubectl -n kube-system delete pods -l app.kubernetes.io/component=operator") // ends the API server's open connection

@@ -37,7 +37,7 @@ func TestPluginUpdate(t *testing.T) {
 		_, err := r.node.Exec(t.Context(), "sh", "-ec", "until cmp -s $0 $1; do CNI_COMMAND=VERSION $1 >/dev/null; done", current+"/macvlan", "/opt/cni/bin/macvlan")
 		called <- err
 	}()
-	r.run("helm upgrade weft $CHART -n kube-system --reuse-values --set referencePlugins.enabled=true")
+	r.run("helm upgrade weft $CHART -n kube-system --reset-then-reuse-values --set referencePlugins.enabled=true")
 	pods := 0
 	r.wait("the plugin to be updated", func() error {
 		updated := len(called) > 0 // one more pod follows the update

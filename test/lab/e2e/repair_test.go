@@ -97,7 +97,7 @@ func TestLostInterface(t *testing.T) {
 func TestLostLeasedInterface(t *testing.T) {
 	needs(t, twoNodes)
 	r := newIPAMRig(t)
-	r.helm("upgrade", "--reuse-values", "--set=ipam.enabled=true,services.enabled=true")
+	r.helm("upgrade", "--reset-then-reuse-values", "--set=ipam.enabled=true,services.enabled=true")
 	r.startOnMaster(`{"type":"weft-ipam","range":"10.59.0.0/24","gateway":"` + lossGateway + `"}`)
 	lab.Apply(t, `{"apiVersion":"v1","kind":"Service","spec":{"clusterIP":"None"},"metadata":{"name":"web","annotations":
 		{"k8s.v1.cni.cncf.io/service-network":"lan","weftnet.github.io/selector":"serves=web"}}}`, "--namespace="+r.ns)

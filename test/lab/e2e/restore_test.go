@@ -26,7 +26,7 @@ import (
 func TestRestore(t *testing.T) {
 	needs(t, twoNodes)
 	r := &restoreRig{&zoneRig{newIPAMRig(t)}}
-	r.helm("upgrade", "--reuse-values", withPolicies, "--set=ipam.enabled=true,services.enabled=true,placement.enabled=true,operator.webhook.enabled=true")
+	r.helm("upgrade", "--reset-then-reuse-values", withPolicies, "--set=ipam.enabled=true,services.enabled=true,placement.enabled=true,operator.webhook.enabled=true")
 	// A leader exits during a long outage, which would hide a cache that does not recover.
 	r.kubectl("patch", "deployment/weft-operator", "--namespace="+agentNamespace, "--type=json", `--patch=[
 {"op":"add","path":"/spec/template/spec/containers/0/command/-","value":"--leader-election=false"},

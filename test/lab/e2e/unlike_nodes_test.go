@@ -25,7 +25,7 @@ func TestUnlikeNodes(t *testing.T) {
 	r.renameLink(nodes[0], "data", "ens1f0")
 	r.renameLink(nodes[1], "data", "enp3s0f1")
 	// The API server reaches the webhook through the kube-proxy of the operator's node.
-	r.helm("upgrade", "--reuse-values", "--set=operator.enabled=true,operator.webhook.enabled=true,ipam.enabled=true,services.enabled=true", `--set=operator.nodeSelector.kubernetes\.io/hostname=`+nodes[0].Name)
+	r.helm("upgrade", "--reset-then-reuse-values", "--set=operator.enabled=true,operator.webhook.enabled=true,ipam.enabled=true,services.enabled=true", `--set=operator.nodeSelector.kubernetes\.io/hostname=`+nodes[0].Name)
 	webhook, err := r.cp.Kubectl(t.Context(), "", "get", "service/weft-operator", "--namespace="+agentNamespace, "--output=jsonpath={.spec.clusterIP}")
 	if err == nil {
 		err = r.cp.Script(t.Context(), fmt.Sprintf("ip route replace %s via %s", webhook, nodes[0].Address))

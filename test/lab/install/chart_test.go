@@ -107,7 +107,7 @@ func documentedUpgrades(t *testing.T) (all []string) {
 				all = append(all, line)
 			}
 			if strings.Contains(line, "cni.enabled=false") { // the commands for policies and the taint need CNI
-				all = append(all, "helm upgrade weft $CHART -n kube-system --reuse-values --set agent.config.cni.enabled=true")
+				all = append(all, "helm upgrade weft $CHART -n kube-system --reset-then-reuse-values --set agent.config.cni.enabled=true")
 			}
 		}
 	}
