@@ -81,6 +81,13 @@ func Ignored(annotation string, id ID) bool {
 	return slices.Contains(split(annotation), string(id)) && suppressible(id)
 }
 
+// DependsOnNode reports whether a finding is a fault only on a node with the usual links. Its rule has the severity
+// Warning, and an object that suppresses the rule is not refused.
+func (f Finding) DependsOnNode() bool {
+	r, _ := Lookup(f.Rule)
+	return f.Severity == Fault && r.Severity == Warning
+}
+
 // suppressible excludes faults, because pods would fail regardless. A missing NAD, however, may be in
 // files that were not checked.
 func suppressible(id ID) bool {

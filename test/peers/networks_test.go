@@ -10,6 +10,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/weftnet/weft/internal/cni/hostlink"
+	"github.com/weftnet/weft/internal/rule"
 )
 
 // networkKind is the network of db. All but static have host-local.
@@ -176,6 +177,9 @@ func (r *row) putNAD(namespace, name string, c conf) {
 	var annotations string
 	if c.hostLink != "" {
 		annotations = hostlink.Annotation + ": " + c.hostLink
+	}
+	if ignoresVLAN := c.Type == "macvlan" && c.VLAN != 0; ignoresVLAN { // a NAD's owner can lift the refusal
+		annotations = fmt.Sprintf("%s: %s, %s", rule.IgnoreAnnotation, rule.MisplacedKey, annotations)
 	}
 	r.api.Apply(fmt.Sprintf("{kind: NetworkAttachmentDefinition, metadata: {namespace: %q, name: %s, annotations: {%s}}, spec: {config: %q}}",
 		namespace, name, annotations, encode(r.t, c)))

@@ -23,6 +23,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/agent/cni/linkwatch"
 	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
@@ -114,18 +115,42 @@ func (n *node) report() nodereport.Report {
 // host is a link from which the test sends and receives broadcasts.
 type host struct{ netns, link string }
 
+// add runs a CNI program's ADD for a new pod.
+func add(t *testing.T, program, ifName, conf string) (host, error) {
+	t.Helper()
+	pod := host{kerneltest.RemovableNetns(t), "net1"}
+	cmd := exec.Command(program)
+	cmd.Stdin = strings.NewReader(conf)
+	cmd.Env = []string{
+		"CNI_COMMAND=ADD", fmt.Sprint("CNI_CONTAINERID=", time.Now().UnixNano()), "CNI_NETNS=" + pod.netns, "CNI_IFNAME=" + ifName,
+		"CNI_PATH=" + filepath.Dir(program) + ":" + binaries.Plugins(t, "bridge", "macvlan", "loopback"),
+		"CNI_ARGS=IgnoreUnknown=1;K8S_POD_NAMESPACE=default;K8S_POD_NAME=pod",
+	}
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return pod, fmt.Errorf("ADD with %s: %w: %s", conf, err, out)
+	}
+	return pod, nil
+}
+
+// addWithWeft starts a pod on a network through weft-cni.
+func addWithWeft(t *testing.T, network string) (host, error) {
+	t.Helper()
+	dir := t.TempDir()
+	manifest := fmt.Sprintf(`{apiVersion: k8s.cni.cncf.io/v1, kind: NetworkAttachmentDefinition, metadata: {name: lan}, spec: {config: %q}}
+---
+{apiVersion: v1, kind: Pod, metadata: {name: pod, annotations: {k8s.v1.cni.cncf.io/networks: lan}}}`, network)
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "objects.yaml"), []byte(manifest), 0o644))
+
+	conf := fmt.Sprintf(`{"cniVersion":"1.0.0","name":"weft","type":"weft-cni","manifests":%q,"stateDir":%q,"announceAddresses":false,
+		"delegates":[{"cniVersion":"1.0.0","name":"primary","type":"loopback"}]}`, dir, t.TempDir())
+	return add(t, filepath.Join(binaries.Weft(t, "weft-cni", "weft-planner"), "weft-cni"), "eth0", conf)
+}
+
 // attach starts a pod with the real bridge plugin.
 func attach(t *testing.T, keys string, tag int) host {
 	t.Helper()
-	pod := host{kerneltest.RemovableNetns(t), "net1"}
-	plugins := binaries.Plugins(t, "bridge")
-	cmd := exec.Command(filepath.Join(plugins, "bridge"))
-	cmd.Stdin = strings.NewReader(config(keys))
-	id := fmt.Sprint(time.Now().UnixNano())
-	cmd.Env = []string{"CNI_COMMAND=ADD", "CNI_CONTAINERID=" + id, "CNI_NETNS=" + pod.netns, "CNI_IFNAME=net1", "CNI_PATH=" + plugins}
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("ADD with %s: %v: %s", keys, err, out)
-	}
+	pod, err := add(t, filepath.Join(binaries.Plugins(t, "bridge"), "bridge"), "net1", config(keys))
+	require.NoError(t, err)
 	if tag != 0 {
 		run(t, pod.netns, fmt.Sprint("ip link add tagged link net1 up type vlan id ", tag))
 		pod.link = "tagged"
@@ -259,6 +284,8 @@ func TestPackets(t *testing.T) {
 			pods := n.build(t, r)
 			n.wantTraffic(t, pods, r.reaches, r.hears)
 			n.awaitVerdict(t, r.config, r.problem != "")
+			_, err := addWithWeft(t, config(r.config))
+			wantRefusal(t, r.refused, err)
 			if len(r.cures) > 0 {
 				n.apply(t, r, r.cures[0], pods)
 			}
@@ -266,6 +293,48 @@ func TestPackets(t *testing.T) {
 		for i := 1; i < len(r.cures); i++ {
 			t.Run(r.name+", another remedy", func(t *testing.T) { n.apply(t, r, r.cures[i], n.build(t, r)) })
 		}
+	}
+}
+
+func wantRefusal(t *testing.T, refused bool, err error) {
+	t.Helper()
+	if refused {
+		require.ErrorContains(t, err, "but the pod would join the LAN of")
+	} else {
+		require.NoError(t, err)
+	}
+}
+
+// Each network names VLAN 20 in a key that macvlan ignores. Weft refuses exactly the pods that would reach another LAN.
+func TestPacketsOfAnIgnoredVLANKey(t *testing.T) {
+	n := newNode(t)
+	for name, c := range map[string]struct {
+		setup, master, reaches string
+		refused                bool
+	}{
+		"a NIC":               {"", "up1", "pod untagged", true},
+		"another VLAN's link": {"ip link add iot link up1 up type vlan id 30", "iot", "pod vlan30", true},
+		"that VLAN's link":    {"ip link add iot link up1 up type vlan id 20", "iot", "pod vlan20", false},
+		"a tunnel":            {"ip link add iot up type vxlan id 7 remote 192.0.2.2 dstport 4789", "iot", "pod tunnel", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Cleanup(func() { remove("iot") })
+			run(t, nodeNetns, c.setup)
+			network := `{"cniVersion":"1.0.0","name":"lan","type":"macvlan","vlan":20,"master":"` + c.master + `"}`
+			plain := func() host {
+				pod, err := add(t, filepath.Join(binaries.Plugins(t, "macvlan"), "macvlan"), "net1", network)
+				require.NoError(t, err)
+				return pod
+			}
+
+			pod, err := addWithWeft(t, network)
+
+			wantRefusal(t, c.refused, err)
+			if c.refused {
+				pod = plain()
+			}
+			n.wantTraffic(t, [2]host{pod, plain()}, c.reaches, "")
+		})
 	}
 }
 

@@ -27,6 +27,7 @@ type row struct {
 
 	problem  string // part of the warning, or "" for none
 	isolates bool
+	refused  bool // weft-cni starts no pod, so the traffic is that of the plugin alone
 	cures    []cure
 }
 
@@ -75,7 +76,7 @@ func rows() []row {
 	return []row{
 		{
 			name: "off, NIC uplink", setup: plain + nic, config: vlan20, vlans: unfiltered, reaches: "pod untagged",
-			problem: "bridge br1 does not filter VLANs, so pods join the untagged LAN instead of VLAN 20",
+			problem: "bridge br1 does not filter VLANs, so pods would join the untagged LAN instead of VLAN 20", refused: true,
 			cures: []cure{
 				{says: "add VLAN 20 and all others in use to the bridge's uplink, then turn VLAN filtering on", run: list20 + "ip link set br1 type bridge vlan_filtering 1", reaches: "pod vlan20"},
 				{says: "if the untagged LAN is meant, remove vlan", config: noVLAN, reaches: "pod untagged"},
@@ -83,12 +84,12 @@ func rows() []row {
 		},
 		{
 			name: "off, NIC uplink that lists the VLAN", setup: plain + nic + list20, config: vlan20, vlans: unfiltered, reaches: "pod untagged",
-			problem: "does not filter VLANs",
+			problem: "does not filter VLANs", refused: true,
 		},
 		{name: "off, isGateway, which has its own rule", setup: plain + nic, config: vlan20 + gateway, vlans: unfiltered, reaches: "node pod untagged"},
 		{
 			name: "off, isGateway without IPAM", setup: plain + nic, config: vlan20 + `,"isGateway":true`, vlans: unfiltered, reaches: "pod untagged",
-			problem: "does not filter VLANs",
+			problem: "does not filter VLANs", refused: true,
 		},
 		{name: "off, only vlanTrunk", setup: plain + nic, config: `"vlanTrunk":[{"id":20}]`, tag: 20, vlans: unfiltered, reaches: "pod vlan20"},
 		{name: "off, no vlan", setup: plain + nic, config: noVLAN, vlans: unfiltered, reaches: "pod untagged"},
@@ -97,7 +98,7 @@ func rows() []row {
 		{name: "off, uplink is VLAN link 20", setup: plain + vlanLink, config: vlan20, vlans: vlans{PVIDs: one, VLANLinks: []int{20}}, reaches: "pod vlan20"},
 		{
 			name: "off, uplink is another VLAN's link", setup: plain + vlanLink, config: `"vlan":30`, vlans: vlans{PVIDs: one, VLANLinks: []int{20}}, reaches: "pod vlan20",
-			problem: "pods join its uplink's VLAN 20 instead of VLAN 30",
+			problem: "pods would join its uplink's VLAN 20 instead of VLAN 30", refused: true,
 			cures: []cure{
 				{says: "use a bridge that carries VLAN 30", run: "ip link delete br1;" + filtering + nic + "bridge vlan add dev up1 vid 30; ip link delete up1.20", config: `"vlan":30`, reaches: "pod vlan30"},
 				{says: "if VLAN 20 is meant, remove vlan", config: noVLAN, reaches: "pod vlan20"},

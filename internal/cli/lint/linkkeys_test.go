@@ -4,6 +4,8 @@
 package lint_test
 
 import (
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -12,7 +14,8 @@ import (
 	"github.com/weftnet/weft/internal/rule"
 )
 
-func TestIgnoredLinkKeysGetAWarning(t *testing.T) {
+func TestIgnoredLinkKeysAreReported(t *testing.T) {
+	const refused = "; Weft starts no pod that would join another LAN"
 	for _, c := range []struct{ name, keys, want string }{
 		{"vlan on macvlan", `"type":"macvlan","master":"eth1","vlan":20`, "vlan: has no effect, because macvlan does not tag frames"},
 		{"vlan as a string", `"type":"macvlan","master":"eth1","vlan":"20"`, "such as eth1.20"},
@@ -33,11 +36,19 @@ func TestIgnoredLinkKeysGetAWarning(t *testing.T) {
 			got := findings(t, nadDoc("lan", c.keys))
 
 			require.Len(t, got, 1)
-			assert.Equal(t, rule.Warning, got[0].Severity)
+			isFault := !slices.Contains([]string{"no master", "vlan on macvtap", "master on bridge", "master on cnv-bridge"}, c.name)
+			assert.Equal(t, isFault, got[0].Severity == rule.Fault)
+			assert.Equal(t, isFault, strings.Contains(got[0].String(), refused))
 			assert.Equal(t, rule.MisplacedKey, got[0].Rule)
 			assert.Contains(t, got[0].String(), c.want)
 		})
 	}
+}
+
+func TestSuppressingTheRuleAcceptsAnIgnoredVLAN(t *testing.T) {
+	nad := nadDoc("lan", `"type":"macvlan","master":"eth1","vlan":20`)
+
+	assert.Empty(t, findings(t, replaced(nad, "{name: lan}", "{name: lan, annotations: {"+rule.IgnoreAnnotation+": misplaced-key}}")))
 }
 
 func TestEffectiveOrRedundantLinkKeysGetNoWarning(t *testing.T) {

@@ -64,6 +64,8 @@ type Warning struct {
 	Field  string  `json:"field,omitempty"`
 	Text   string  `json:"text"`
 	Rule   rule.ID `json:"rule,omitempty"` // as in Error
+	// Refuses is set if weft-cni refuses the pod on a usual node, which the planner cannot know.
+	Refuses bool `json:"-"`
 }
 
 // MaxText is the maximum length of an error text in bytes.

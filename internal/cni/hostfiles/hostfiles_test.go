@@ -65,7 +65,7 @@ func check(t *testing.T, f plan.File, dir, path, data string, chained []string, 
 		t.Errorf("chained %q, want %q", got, chained)
 	}
 	if len(f.Warnings) != len(warnings) {
-		t.Fatalf("warnings %q, want %q", f.Warnings, warnings)
+		t.Fatalf("warnings %+v, want %+v", f.Warnings, warnings)
 	}
 	for i, w := range f.Warnings {
 		object, text, _ := strings.Cut(strings.ReplaceAll(warnings[i], "DIR", dir), " | ")

@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/journal"
@@ -113,6 +115,68 @@ func TestAgentDown(t *testing.T) {
 	f.wantError("ADD", cnierr.TryLater, "agent")
 	f.wantCalls()
 	f.wantClean()
+}
+
+// Nobody updates the conflist's copy of the primary network while the agent is down, as after a reset of the node.
+func TestAddWithoutAgentUsesTheCurrentPrimaryNetwork(t *testing.T) {
+	for name, c := range map[string]struct {
+		file  func(f *fixture) string
+		label string
+	}{
+		"a changed plugin":   {func(f *fixture) string { return f.primaryFile("defnet", "pa") }, "new"},
+		"a new chained one":  {func(f *fixture) string { return f.primaryFile("defnet", "pa", "pb", "pc") }, "new"},
+		"half a file":        {func(f *fixture) string { return f.primaryFile("defnet", "pa")[:40] }, "old"},
+		"another network":    {func(f *fixture) string { return f.primaryFile("other", "pa") }, "old"},
+		"another first type": {func(f *fixture) string { return f.primaryFile("defnet", "pc") }, "old"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			delete(f.conf, "manifests")
+			f.conf["agentSocket"] = filepath.Join(f.dir, "no.sock")
+			f.conf["runtimeConfig"] = map[string]any{"io.kubernetes.cri.pod-annotations": map[string]string{}}
+			f.conf["delegates"] = []any{map[string]any{"cniVersion": "1.0.0", "name": "defnet", "plugins": []any{f.delegate("pa", "label", "old"), f.delegate("pb")}}}
+			f.conf["primaryConf"] = filepath.Join(f.dir, "10-primary.conflist")
+			f.write(filepath.Join(f.dir, "10-primary.conflist"), c.file(f))
+
+			f.ok("ADD")
+
+			assert.Contains(t, string(f.decoded().Attachments[0].Conf.Plugins[0].Conf), `"label":"`+c.label+`"`)
+			f.wantCalls("pa ADD eth0", "pb ADD eth0")
+		})
+	}
+}
+
+// primaryFile returns a conflist whose plugins have the label "new".
+func (f *fixture) primaryFile(name string, kinds ...string) string {
+	var plugins []any
+	for _, kind := range kinds {
+		plugins = append(plugins, f.delegate(kind, "label", "new"))
+	}
+	return f.json(map[string]any{"cniVersion": "1.0.0", "name": name, "plugins": plugins})
+}
+
+func TestPodThatRequestsNetworksNeedsASourceOfThem(t *testing.T) {
+	for annotation, starts := range map[[2]string]bool{
+		{networks, "neta"}:                           false,
+		{"v1.multus-cni.io/default-network", "neta"}: false,
+		{networks, "[]"}:                             true,
+		{"app", "web"}:                               true,
+	} {
+		t.Run(annotation[0]+"="+annotation[1], func(t *testing.T) {
+			f := newFixture(t)
+			kerneltest.PrivateRun(t)
+			delete(f.conf, "manifests")
+			f.conf["runtimeConfig"] = map[string]any{"io.kubernetes.cri.pod-annotations": map[string]string{annotation[0]: annotation[1]}}
+
+			if starts {
+				f.ok("ADD")
+				f.wantCalls("pa ADD eth0")
+				return
+			}
+			f.wantError("ADD", cnierr.Config, "the pod requests networks; set agentSocket, kubeconfig or manifests")
+			f.wantCalls()
+		})
+	}
 }
 
 // Without a source of pods, a pod with prepared devices is still rejected. Other sandboxes start.

@@ -178,6 +178,56 @@ func TestPodGetsTheAddressOfADeadSandbox(t *testing.T) {
 	}
 }
 
+// The firewall plugin finds its rules by address alone, so a late DEL would remove those of the new pod.
+func TestDeadSandboxGetsItsDelBeforeItsAddressIsUsedAgain(t *testing.T) {
+	f := newLost(t, "one", samePod)
+	f.script("chained", `echo $CNI_COMMAND $CNI_CONTAINERID >>chained-calls; [ $CNI_COMMAND != ADD ] || echo '{"cniVersion":"1.0.0"}'`)
+	f.ok("DEL")
+	f.wantLeased(f.agent)
+	f.agent.Network("one", `{"cniVersion":"1.0.0","name":"one","plugins":[
+		{"type":"bridge","bridge":"br-one","ipam":{"type":"weft-ipam","range":"10.2.0.7-10.2.0.7/24"}},{"type":"chained"}]}`)
+	f.ok("ADD", samePod)
+	f.removeNetns()
+
+	a := f.addSecond()
+
+	require.Zero(t, a.status, a.stdout)
+	assert.Equal(t, "ADD cid1\nDEL cid1\nADD cid2\n", f.read(filepath.Join(f.dir, "chained-calls")))
+}
+
+// A pod on another node may wait for the addresses.
+func TestAnyCallEndsADeadSandboxOnceAMinute(t *testing.T) {
+	for name, c := range map[string]struct {
+		asked string
+		end   func(*lostFixture)
+		ended bool
+	}{
+		"dead":                            {"one", func(f *lostFixture) { f.removeNetns(); f.removeCache() }, true},
+		"the runtime still lists it":      {"one", func(f *lostFixture) { f.removeNetns() }, false},
+		"its namespace exists":            {"one", func(f *lostFixture) { f.removeCache() }, false},
+		"only host-local gave it address": {"", func(f *lostFixture) { f.removeNetns(); f.removeCache() }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newLost(t, c.asked, samePod)
+			c.end(f)
+			lastTurn := func(age time.Duration) {
+				at := time.Now().Add(-age)
+				require.NoError(t, os.Chtimes(filepath.Join(f.state, "boot"), at, at))
+			}
+
+			lastTurn(0)
+			f.ok("DEL", "CNI_CONTAINERID=other")
+			require.FileExists(t, f.record())
+
+			lastTurn(time.Minute)
+			f.ok("DEL", "CNI_CONTAINERID=other")
+
+			assert.Equal(t, c.ended, len(f.recordKeys()) == 0)
+			assert.Equal(t, c.ended || c.asked == "", len(f.agent.Leased(t)) == 0)
+		})
+	}
+}
+
 func TestSandboxKeepsItsAddressWithoutProofThatItIsLost(t *testing.T) {
 	for name, c := range map[string]struct {
 		args    string

@@ -105,6 +105,15 @@ func (f *fixture) write(path, text string) {
 	}
 }
 
+func (f *fixture) read(path string) string {
+	f.t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return string(text)
+}
+
 // nad writes a NAD manifest; config is any JSON value, or a string that is taken as it is.
 func (f *fixture) nad(ns, name string, config any) {
 	f.t.Helper()

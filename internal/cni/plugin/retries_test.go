@@ -105,6 +105,7 @@ esac`, onAdd, onDel))
 func outages() map[string][2]string {
 	return map[string][2]string{
 		"code 11":           {"answer 11", "answer 11"},
+		"code 999":          {"answer 999", "answer 999"},
 		"code 11 after 999": {"answer 999", "answer 11"},
 		"999 after code 11": {"answer 11", "answer 999"},
 		"SIGSEGV":           {"kill -SEGV $$", "kill -SEGV $$"},
@@ -142,6 +143,28 @@ func TestLongOutageLeavesThePodsFirstRecord(t *testing.T) {
 			assert.Contains(t, string(log), "sandbox try1-eth0")
 		})
 	}
+}
+
+// A quiet node does not retry the first outage's sandboxes until the second outage makes other pods fail.
+func TestTwoShortOutagesLeakNoAddress(t *testing.T) {
+	f := newOutage(t, "answer 999", "answer 999")
+	outage := filepath.Join(f.dir, "outage")
+	f.retryPod()
+	f.sweepAfter(time.Minute)
+
+	// The pod has started, and DEL fails again.
+	f.script("vendor", `case $CNI_COMMAND in
+ADD) echo '{"cniVersion":"1.0.0"}';;
+DEL) [ ! -e outage ] || { echo '{"code":999,"msg":"the daemon does not answer"}'; exit 1; }; rm -f hold/$CNI_CONTAINERID;;
+esac`)
+	f.ok("ADD")
+	f.sweepAfter(time.Hour)
+
+	require.NoError(t, os.Remove(outage))
+	f.sweepAfter(0)
+	f.ok("DEL")
+
+	f.wantClean()
 }
 
 // A plugin that was killed for memory may hold an address for every sandbox, and releases it once memory returns.

@@ -52,9 +52,9 @@ type Body struct {
 	Taken []json.RawMessage `json:"taken,omitempty"`
 	// Displaced holds each attachment's saved default routes, or null.
 	Displaced []*Displaced `json:"displaced,omitempty"`
-	// Leased holds the addresses that attachments leased before a hot-plug, by index.
+	// Leased holds the addresses that attachments leased in the previous record, by index.
 	Leased map[int]*ipam.Result `json:"leased,omitempty"`
-	// Links holds the links that attachments created before a hot-plug, by index.
+	// Links holds the links that attachments created in the previous record, by index.
 	Links map[int]*Link `json:"links,omitempty"`
 	// Plugged marks a record written by hot-plug. Attachments with a result in Taken already existed.
 	// The ADD stays finished whether or not the others succeed.
@@ -62,8 +62,7 @@ type Body struct {
 	// Adopted marks a sandbox that the runtime attached to the primary network without Weft. A runtime
 	// that deletes with its cached configuration, as CRI-O does, sends Weft no DEL for it.
 	Adopted bool `json:"adopted,omitempty"`
-	// Half holds the indices of attachments that an earlier hot-plug left incomplete. They must be
-	// undone.
+	// Half holds the indices of attachments that the previous record left incomplete. They must be undone.
 	Half []int `json:"half,omitempty"`
 	// Repairing names the lost interfaces whose repair has begun and not ended. A link with such a name
 	// is Weft's, although Links does not identify it.
@@ -71,6 +70,33 @@ type Body struct {
 	// Former lists detached attachments, so the agent can remove them from network-status.
 	Former []Former  `json:"former,omitempty"`
 	Plan   plan.Plan `json:"plan"`
+}
+
+// With returns a copy of b that lists these attachments, each in its present state. A record that begins with it needs
+// no earlier phases.
+func (b Body) With(all []Attachment) Body {
+	b.Plan.Attachments = nil
+	b.Taken = nil
+	b.Displaced = nil
+	b.Half = nil
+	b.Leased = map[int]*ipam.Result{}
+	b.Links = map[int]*Link{}
+
+	for i, a := range all {
+		if a.Leased != nil {
+			b.Leased[i] = a.Leased
+		}
+		if a.Link != nil {
+			b.Links[i] = a.Link
+		}
+		if a.Pending() && !a.Done {
+			b.Half = append(b.Half, i)
+		}
+		b.Plan.Attachments = append(b.Plan.Attachments, a.Attachment)
+		b.Taken = append(b.Taken, a.Result)
+		b.Displaced = append(b.Displaced, a.Displaced)
+	}
+	return b
 }
 
 // Former is an attachment that was detached from a running pod.

@@ -26,6 +26,10 @@ type Request struct {
 	Primary bool   // it replaces the default network
 }
 
+// InMultusNamespace reports whether the request names a default network without a namespace. Only the nodes know
+// for certain which namespace that means.
+func (r Request) InMultusNamespace() bool { return r.Primary && r.Namespace == "" }
+
 // Requests returns the elements of a pod's valid annotations. multusNamespace is the namespace of an
 // unqualified default network.
 func Requests(pod *plan.Pod, multusNamespace string) (all []Request) {
@@ -54,7 +58,7 @@ func Warnings(in plan.Input, planned []cnierr.Warning) []cnierr.Warning {
 	ignores := map[string]string{} // by object
 	add := func(found []rule.Finding) {
 		for _, f := range found {
-			all = append(all, cnierr.Warning{Rule: f.Rule, Object: f.Object, Field: f.Field, Text: f.Text})
+			all = append(all, cnierr.Warning{Rule: f.Rule, Object: f.Object, Field: f.Field, Text: f.Text, Refuses: f.Severity == rule.Fault})
 		}
 	}
 

@@ -4,8 +4,9 @@
 // Package validate checks networks and pods for weft lint, doctor and explain, the admission webhook
 // and pod events.
 //
-// Faults come only from the planner, so an object is invalid exactly if a node would refuse it. The
-// package adds warnings about what the planner leaves to plugins. It does no I/O.
+// Faults come from the planner, so an object is invalid exactly if a node would refuse it. The one exception is a
+// VLAN that the plugin ignores; see plan.VLANNeed. The package adds warnings about what the planner leaves to plugins.
+// It does no I/O.
 package validate
 
 import (
@@ -175,10 +176,19 @@ func Findings(warnings []cnierr.Warning, err error) []rule.Finding {
 		}
 		all = append(all, f)
 	}
+
+	var advice []rule.Finding
 	for _, w := range warnings {
-		all = append(all, rule.Finding{Rule: ruleOf(w), Severity: rule.Warning, Object: w.Object, Field: w.Field, Text: w.Text})
+		f := rule.Finding{Rule: ruleOf(w), Severity: rule.Warning, Object: w.Object, Field: w.Field, Text: w.Text}
+		if !w.Refuses {
+			advice = append(advice, f)
+			continue
+		}
+		f.Severity = rule.Fault
+		f.Code = uint(cnierr.Config)
+		all = append(all, f)
 	}
-	return all
+	return append(all, advice...)
 }
 
 func ruleOf(w cnierr.Warning) rule.ID {

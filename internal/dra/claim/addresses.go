@@ -25,6 +25,7 @@ import (
 // Leases is implemented by *lease.Allocator.
 type Leases interface {
 	Allocate(ctx context.Context, owner lease.Owner, requests []ipam.Request) ([]ipam.Result, error)
+	Decline(ctx context.Context, r *ipam.Request, conflicts []ipam.Conflict) error
 	Verify(ctx context.Context, u lease.Use) error
 	Changed(record string)
 }

@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/weftnet/weft/internal/dra/record"
@@ -39,8 +40,10 @@ func (state *claimState) inFirstSetup() bool { return state.phase == preparing &
 // repeatingSetup reports whether the setup is unfinished, although the kubelet may consider the claim prepared.
 func (state *claimState) repeatingSetup() bool { return state.phase == preparing && state.body.Kept }
 
-// inEffect reports whether the setup has finished, and no reboot has undone it.
-func (state *claimState) inEffect() bool { return state.phase == ready && state.sameBoot }
+// inEffect reports whether the setup has finished, and neither a reboot nor PickAgain has undone it.
+func (state *claimState) inEffect() bool {
+	return state.phase == ready && state.sameBoot && !slices.ContainsFunc(state.body.Devices, awaitsAnswer)
+}
 
 // device returns the JSON of a device, as prepared if its Setup has finished.
 func (state *claimState) device(i int) json.RawMessage {

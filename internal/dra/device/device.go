@@ -15,6 +15,7 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/pci"
+	"github.com/weftnet/weft/internal/ipam"
 )
 
 // ManagerType is a device manager's name in pool filters.
@@ -213,6 +214,7 @@ type Allocation struct {
 	Addrs  []netip.Prefix       `json:"-"`
 	Routes []kernel.StaticRoute `json:"-"`
 	Probe  bool                 `json:"-"` // ask the segment whether another host has Addrs
+	Picked ipam.Picks           `json:"-"` // those of Addrs that get the default check
 	// Unrestored means that the claim has ended but the device could not be restored.
 	Unrestored bool `json:"-"`
 }

@@ -6,16 +6,11 @@ package handover
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
-	"net/netip"
-	"slices"
 	"time"
 
-	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/host/kernel"
-	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/wake"
 )
 
@@ -92,27 +87,4 @@ func (h *Handover) unsilence(ns kernel.Namespace, name, podUID string) {
 			h.announce(ns, name)
 		}
 	})
-}
-
-// probe fails if the network asks for a probe and another host has one of the link's leased addresses.
-func (h *Handover) probe(ctx context.Context, ns kernel.Namespace, link kernel.Link, row device.Allocation) error {
-	var addrs []netip.Addr
-	for _, p := range row.Addrs {
-		if row.Probe && !slices.Contains(link.Addrs, p) {
-			addrs = append(addrs, p.Addr())
-		}
-	}
-	if len(addrs) == 0 {
-		return nil
-	}
-	found, err := h.cfg.Kernel.Probe(ctx, ns, link.Name, addrs)
-	if len(found) > 0 {
-		conflict := ipam.Conflict{Address: found[0].Addr, MAC: found[0].MAC.String()}
-		remedy := fmt.Sprintf(cause.RemedyForClaimed, row.Config.IPAMNetwork)
-		return conflict.Mark(fmt.Errorf("%w; %s", conflict, remedy), remedy)
-	}
-	if err != nil {
-		h.cfg.Log.WarnContext(ctx, "cannot probe for a claimed interface's addresses; using them", "claim", row.Claim.String(), "error", err)
-	}
-	return nil
 }

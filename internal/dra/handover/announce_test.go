@@ -13,12 +13,15 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/handover"
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+	"github.com/weftnet/weft/internal/ipam"
 )
 
 // onPeer runs ip(8) in the namespace of the links' other ends.
@@ -83,6 +86,28 @@ func TestProbeRefusesAnotherHostsAddress(t *testing.T) {
 		if _, err := r.h.Attach(t.Context(), sandboxAt("s1", path)); !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%s: got %v, want %q", c.address, err, c.want)
 		}
+	}
+}
+
+func TestDefaultCheckFindsOnlyARealOwnerOfAPickedAddress(t *testing.T) {
+	address := netip.MustParsePrefix("192.0.2.7/24")
+	for name, c := range map[string]struct{ peer, want string }{
+		"a host":  {"address add 192.0.2.7/24 dev peer1", "address 192.0.2.7 is already used by the host with MAC 02:00:00:00:00:02"},
+		"a proxy": {"route add local 192.0.2.0/24 dev peer1", "<nil>"},
+		"nobody":  {"address add 192.0.2.1/24 dev peer1", "<nil>"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newReal(t, 1)
+			r.onPeer(t, "link set peer1 address 02:00:00:00:00:02 up", c.peer)
+			row := r.rows[0]
+			row.Addrs = []netip.Prefix{address}
+			row.Picked = ipam.Picks{address.Addr(): {netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.254")}}
+			r.store.Put(row)
+
+			_, err := r.h.Attach(t.Context(), sandboxAt("s1", kerneltest.RemovableNetns(t)))
+
+			assert.Contains(t, fmt.Sprint(err), c.want)
+		})
 	}
 }
 

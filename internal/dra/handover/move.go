@@ -237,6 +237,7 @@ func (h *Handover) configure(ctx context.Context, ns kernel.Namespace, link kern
 	if migrating {
 		h.silence(ctx, ns, link.Name, row)
 		row.Probe = false
+		row.Picked = nil
 	}
 
 	settings, ok := linkSettings(row)

@@ -13,6 +13,15 @@ func (h *Host) Announce(ns Namespace, name string) error {
 	return inside(ns, func(n *Netns) error { return n.Announce(name) })
 }
 
+// QuickProbe is Netns.QuickProbe in a namespace that is open only during the call.
+func (h *Host) QuickProbe(ctx context.Context, ns Namespace, name string, controls map[netip.Addr][]netip.Addr) (owners []Conflict, err error) {
+	err = inside(ns, func(n *Netns) (err error) {
+		owners, err = n.QuickProbe(ctx, name, controls)
+		return err
+	})
+	return owners, err
+}
+
 // Probe is Netns.Probe in a namespace that is open only during the call.
 func (h *Host) Probe(ctx context.Context, ns Namespace, name string, addrs []netip.Addr) (found []Conflict, err error) {
 	err = inside(ns, func(n *Netns) error {

@@ -87,6 +87,9 @@ func (k Kinds) check(req *admissionv1.AdmissionRequest, now, before object) []ru
 // verdict sorts findings by severity and drops those that the annotation ignore suppresses.
 func verdict(found []rule.Finding, ignore string) (v Verdict) {
 	for _, f := range found {
+		if f.DependsOnNode() { // the object may be right for the nodes that use it
+			f.Severity = rule.Warning
+		}
 		if f.Severity == rule.Fault {
 			v.Errors = append(v.Errors, message(f))
 		} else if !rule.Ignored(ignore, f.Rule) {

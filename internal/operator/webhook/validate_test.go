@@ -60,6 +60,7 @@ func TestValidate(t *testing.T) {
 	}{
 		{name: "a network", kind: nad, now: `{metadata: {name: a}, spec: {config: '{"cniVersion": "1.0.0", "type": "macvlan", "master": "eth1"}'}}`},
 		{name: "a network in a file of the node", kind: nad, now: `{metadata: {name: a}}`},
+		{name: "a VLAN key that may suit the nodes", kind: nad, now: `{metadata: {name: a}, spec: {config: '{"cniVersion": "1.0.0", "type": "macvlan", "master": "iot", "vlan": 20}'}}`, warnings: 1},
 		{name: "no JSON", kind: nad, now: `{metadata: {name: a}, spec: {config: '{"type": }'}}`, errs: []string{"spec.config: "}},
 		{name: "no plugin", kind: nad, now: badNAD, errs: []string{"spec.config plugins[0].type: "}},
 		{name: "a spec of another shape", kind: nad, now: `{metadata: {name: a}, spec: {config: 1}}`, errs: []string{"spec: "}},

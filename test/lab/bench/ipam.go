@@ -107,8 +107,30 @@ func (b *bench) allocation(ctx context.Context) error {
 			adds.Values[n.column], dels.Values[n.column] = float64(add.ipam)/countedPods, float64(del.ipam)/countedPods
 		}
 		b.add(adds.limit(1), dels)
+		if err := b.defaultCheck(ctx, c); err != nil {
+			return err
+		}
 		return b.rates(ctx, nodes, create)
 	})
+}
+
+// defaultCheck measures the time that the check for other hosts adds to an interface.
+func (b *bench) defaultCheck(ctx context.Context, c *cluster) error {
+	const checked, unchecked column = "checked", "unchecked"
+	if err := c.addNetwork(ctx, "leased", macvlanWith("leased", `{"type":"weft-ipam","range":"10.102.0.0/22"}`)); err != nil {
+		return err
+	}
+	nodes, err := c.startNodes(ctx, weftWith(checked, "ipam: {enabled: true}"), weftWith(unchecked, "ipam: {enabled: true, probe: false}"))
+	if err != nil {
+		return err
+	}
+
+	s, err := interleave(nodes, b.warmup, max(b.runs/2, 1), func(n *node) (cycles, error) { return n.cycle(ctx, 1, []string{"leased"}) })
+	if err != nil {
+		return err
+	}
+	b.add(weftRow("1 address on macvlan: time of the check for other hosts", "ms", s[checked].medianAdd()-s[unchecked].medianAdd()).limit(40))
+	return nil
 }
 
 // leaseCreator returns a function that creates a lease with the agent's credentials. Every allocator

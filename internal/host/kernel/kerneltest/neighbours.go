@@ -25,6 +25,11 @@ func (h *Host) Probe(_ context.Context, ns kernel.Namespace, name string, _ []ne
 	return nil, h.call("Probe", ns.Path, name)
 }
 
+// QuickProbe fakes the kernel.Host method. No other host answers.
+func (h *Host) QuickProbe(_ context.Context, ns kernel.Namespace, name string, _ map[netip.Addr][]netip.Addr) ([]kernel.Conflict, error) {
+	return nil, h.call("QuickProbe", ns.Path, name)
+}
+
 // SetSilent fakes the kernel.Host method. It only counts the call.
 func (h *Host) SetSilent(ns kernel.Namespace, name string, _ bool) error {
 	return h.call("SetSilent", ns.Path, name)
