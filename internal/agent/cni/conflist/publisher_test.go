@@ -134,6 +134,19 @@ func TestNothingBeforeAllow(t *testing.T) {
 	assert.Contains(t, n.log.String(), "published the CNI configuration")
 }
 
+func TestEarlyPublishingLeavesTheNodeToMultus(t *testing.T) {
+	n := newNode(t)
+	n.write("10-a.conflist", confA)
+	n.write("00-multus.conf", `{"cniVersion":"1.0.0","name":"multus-cni-network","type":"multus-shim"}`)
+	n.pub.AllowEarly()
+	n.pass(0)
+	n.absent()
+
+	n.must(os.Remove(n.at("00-multus.conf")))
+
+	n.want(n.pass(time.Second), "10-a.conflist", confA, nil)
+}
+
 // The last valid primary stays in use while its file is incomplete, invalid or missing.
 func TestPrimaryChanges(t *testing.T) {
 	n := newNode(t)
