@@ -24,6 +24,7 @@ func TestOnlyTheLiveStatefulSetOfItsPodAdoptsAClaim(t *testing.T) {
 	}{
 		"orphaned claim":               {func(*cluster) {}, []types.UID{"set"}},
 		"claim with an owner":          {func(c *cluster) { c.claim.OwnerReferences = []metav1.OwnerReference{{UID: "app"}} }, []types.UID{"app"}},
+		"claim with a chosen address":  {(*cluster).writeClaim, nil},
 		"claim that a user named":      {func(c *cluster) { c.claim.Name, c.lease.Spec.Claim.Name = "fixed", "fixed" }, nil},
 		"pod of another API group":     {func(c *cluster) { c.pod.OwnerReferences[0].APIVersion = "apps.kruise.io/v1beta1" }, nil},
 		"pod of a DaemonSet":           {func(c *cluster) { c.pod.OwnerReferences[0].Kind = "DaemonSet" }, nil},
@@ -49,6 +50,36 @@ func TestOnlyTheLiveStatefulSetOfItsPodAdoptsAClaim(t *testing.T) {
 	}
 }
 
+// writeClaim makes the claim one from a user's manifest.
+func (c *cluster) writeClaim() {
+	c.claim.Annotations = map[string]string{ipam.ClaimAnnotation: "10.0.0.9"}
+	c.claim.OwnerReferences = nil
+}
+
+func TestClaimWithAChosenAddressLosesOnlyAWorkloadAsItsOwner(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		change func(*cluster)
+		owned  bool
+	}{
+		"StatefulSet":              {func(*cluster) {}, false},
+		"an owner of the user's":   {func(c *cluster) { c.claim.OwnerReferences = []metav1.OwnerReference{{Kind: "ConfigMap", UID: "app"}} }, true},
+		"claim of ipam-extensions": {func(c *cluster) { c.claim.Finalizers = []string{"kubevirt.io/persistent-ipam"} }, true},
+		"the operator's own copy":  {func(c *cluster) { c.claim.Annotations = nil }, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newCluster(t)
+			c.claim.Annotations = map[string]string{ipam.ClaimAnnotation: "10.0.0.9"}
+			tt.change(c)
+
+			c.check()
+
+			assert.Equal(t, tt.owned, len(c.storedClaim().OwnerReferences) > 0)
+		})
+	}
+}
+
 func TestLeaseAndClaimFollowARenamedNetwork(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
@@ -57,7 +88,7 @@ func TestLeaseAndClaimFollowARenamedNetwork(t *testing.T) {
 	}{
 		"claim of an agent":         {func(*cluster) {}, "ns/new", "new"},
 		"claim of ipam-extensions":  {func(c *cluster) { c.claim.Finalizers = []string{"kubevirt.io/persistent-ipam"} }, "ns/new", "data"},
-		"claim from a manifest":     {func(c *cluster) { c.claim.Annotations = map[string]string{ipam.ClaimAnnotation: "10.0.0.9"} }, "ns/new", "data"},
+		"claim from a manifest":     {(*cluster).writeClaim, "ns/new", "data"},
 		"new NAD is deleted":        {func(c *cluster) { c.server.Delete("network-attachment-definitions", "ns", "new") }, "ns/new", "data"},
 		"old network is in use too": {func(c *cluster) { c.lease.Spec.Holders = append(c.lease.Spec.Holders, lease.Holder{Node: "a"}) }, "ns/data", "data"},
 	} {
