@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/stretchr/testify/assert"
 )
 
 func TestOnlyAControllersPodWaitsForItsNADs(t *testing.T) {
@@ -19,6 +21,35 @@ func TestOnlyAControllersPodWaitsForItsNADs(t *testing.T) {
 		}
 		if got := r.waiter.paused("default"); got != wantWait {
 			t.Errorf("the pod of %q has waited: %t, want %t", owner, got, wantWait)
+		}
+	}
+}
+
+func TestPodIsRefusedWithoutItsNADOnlyIfKubernetesCreatesItAgain(t *testing.T) {
+	const (
+		late       = "k8s.v1.cni.cncf.io/networks: late"
+		replicaSet = "{apiVersion: apps/v1, kind: ReplicaSet, controller: true}"
+	)
+	r := newRig(t, nad("present", ""))
+	for name, c := range map[string]struct {
+		owner, annotation string
+		refused           bool
+	}{
+		"ReplicaSet":                           {replicaSet, late, true},
+		"Job":                                  {"{apiVersion: batch/v1, kind: Job, controller: true}", late, true},
+		"ReplicationController":                {"{apiVersion: v1, kind: ReplicationController, controller: true}", late, true},
+		"default network with a namespace":     {replicaSet, "v1.multus-cni.io/default-network: default/late", true},
+		"default network in Multus' namespace": {replicaSet, "v1.multus-cni.io/default-network: late", false},
+		"the NAD exists":                       {replicaSet, "k8s.v1.cni.cncf.io/networks: present", false},
+		"no owner":                             {"", late, false},
+		"a VM":                                 {"{apiVersion: kubevirt.io/v1, kind: VirtualMachineInstance, controller: true}", late, false},
+		"a program that names a ConfigMap":     {"{apiVersion: v1, kind: ConfigMap, controller: true}", late, false},
+	} {
+		response := r.review(c.owner, c.annotation, "")
+
+		assert.Equal(t, c.refused, !response.Allowed, name)
+		if c.refused {
+			assert.Contains(t, response.Result.Message, "cannot be placed without network default/late", name)
 		}
 	}
 }

@@ -20,7 +20,12 @@ const (
 	ciliumRouter = ciliumLAN + "254"
 	inRouter     = "nsenter -n/run/netns/router "
 
-	replaceKubeProxy = "kubeProxyReplacement: true\n"
+	replaceKubeProxy = "kubeProxyReplacement: true\nautoDirectNodeRoutes: true\n"
+
+	// dnsNode is what Cilium's agent on the DNS server's node would publish. That node is the control plane.
+	dnsNode = `{apiVersion: cilium.io/v2, kind: CiliumNode, metadata: {name: dns},
+  spec: {addresses: [{type: InternalIP, ip: ` + ciliumLAN + `1}], ipam: {podCIDRs: [` + dnsBlock + `]}}}`
+	dnsBlock = "10.244.250.0/24"
 )
 
 // ciliumRig has a VM node on which Cilium replaces kube-proxy, and netplan manages the NIC.
@@ -132,9 +137,19 @@ func (r *ciliumRig) fails(pod, command string) {
 func (r *ciliumRig) defaultRouteKeepsServices() {
 	networks := onManagementLAN(r.pastedNetworks(manual.Section(r.t, "guides/primary-network.md", "Change the default route safely")))
 	const lookUp = "nslookup -type=a kubernetes.default.svc.cluster.local"
+	r.pipe(dnsNode, "kubectl apply -f -")
+	r.wait("Cilium to route the DNS server's block", func() error {
+		_, err := r.vm.machine.Exec(r.t.Context(), "sh", "-c", "ip route show "+dnsBlock+" | grep via")
+		return err
+	})
 	r.startServing("early", networks)
-	r.fails("early", lookUp)
+	r.prints("kubectl exec early -- "+lookUp, "Address: 10.96.0.1")
+	r.fetches("early", "web", "web")
+	r.exec("early", "ping", "-c1", "-W10", unlistedClient)
+	r.fails("early", "wget -qO- http://far") // its node runs no Cilium, so no route proves its block
 	r.remove("early")
+	r.run("kubectl delete ciliumnode dns")
+	r.step("by default, a default-route pod has DNS on another node")
 
 	r.run(manual.Code(r.t, "guides/primary-network.md", "clusterRoutes"))
 	r.run("kubectl -n kube-system rollout status daemonset/weft-agent")

@@ -39,7 +39,7 @@ func TestPlacementSurvivesTheEndOfAReplica(t *testing.T) {
 	t.Run("Ignore", func(t *testing.T) {
 		r := newRig(t)
 		r.reachWebhooksByClusterIP()
-		r.withPlacement()
+		r.withPlacement("--set=placement.failurePolicy=Ignore")
 
 		r.endReplicasInEveryWay((*rig).placesAStreamOfPods)
 	})
@@ -48,7 +48,7 @@ func TestPlacementSurvivesTheEndOfAReplica(t *testing.T) {
 	t.Run("Fail", func(t *testing.T) {
 		r := newRig(t)
 		r.reachWebhooks()
-		r.withPlacement("--set=placement.failurePolicy=Fail")
+		r.withPlacement()
 
 		r.endReplicasInEveryWay((*rig).placesAGrowingDeployment)
 	})

@@ -28,7 +28,7 @@ func TestPodsStartWhileADeadNodeStallsTurningFeaturesOff(t *testing.T) {
 	cp := term.cp
 	check(t, cp.LoadWeft(t.Context()))
 	term.run("CHART=deploy/helm/weft")
-	term.run(inLab(manual.Command(t, "install.md", "helm install")) + " --set placement.failurePolicy=Fail," + allFeatures)
+	term.run(inLab(manual.Command(t, "install.md", "helm install")) + " --set " + allFeatures)
 	term.run(awaitRollout)
 	term.apply(lan + "---\n" + denyOthers)
 	const onNode = agentPods + " --field-selector spec.nodeName="
