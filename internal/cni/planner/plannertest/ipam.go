@@ -74,6 +74,11 @@ func (a *Agent) Allocate(ctx context.Context, req protocol.AllocateRequest) ([]i
 	if err != nil {
 		return nil, cnierr.New(cnierr.TryLater, "", "", "%w", err)
 	}
+	if a.contested && req.Starting {
+		for i, r := range results {
+			results[i].Contested = []netip.Addr{r.Addresses[0].Address.Addr()}
+		}
+	}
 	return results, nil
 }
 
@@ -106,4 +111,11 @@ func (a *Agent) Leased(t testing.TB) (ifNames []string) {
 	}
 	slices.Sort(ifNames)
 	return ifNames
+}
+
+// Contest makes the agent answer as if a pod on a failed node held every address.
+func (a *Agent) Contest() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.contested = true
 }

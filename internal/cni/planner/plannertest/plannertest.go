@@ -29,6 +29,7 @@ type Agent struct {
 	asked     string
 	nads      map[string]string
 	migrating bool
+	contested bool
 	primary   string // set by Launch
 
 	// Set by Report.
