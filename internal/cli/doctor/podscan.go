@@ -23,6 +23,7 @@ type podScan struct {
 	addresses    *get.AddressList
 	sandboxes    sandboxes
 	agentNodes   []string // for which the DaemonSet has created a pod, scheduled or not
+	unreadyDHCP  []daemonPod
 }
 
 func (d *ClusterDoctor) scanPods(ctx context.Context) podScan {
@@ -31,6 +32,9 @@ func (d *ClusterDoctor) scanPods(ctx context.Context) podScan {
 		scan.sandboxes.add(pod)
 		if isAgent(pod) && d.HasAgentIn(pod.Namespace) {
 			scan.agentNodes = append(scan.agentNodes, targetNode(pod))
+		}
+		if isUnreadyDHCP(pod) && d.HasAgentIn(pod.Namespace) {
+			scan.unreadyDHCP = append(scan.unreadyDHCP, daemonPod{pod.Namespace, pod.Name, pod.Spec.NodeName})
 		}
 		if cluster.NeedsNetworks(pod) {
 			scan.withNetworks = append(scan.withNetworks, cluster.ObjectOf(pod))

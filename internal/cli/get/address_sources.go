@@ -39,6 +39,7 @@ func (l *AddressList) add(a Address, meta *metav1.ObjectMeta, mac string, ips []
 	a.Name = meta.Name
 	a.labels = meta.Labels
 	a.deleted = meta.DeletionTimestamp != nil
+	a.Controller = cluster.ControllerOf(meta)
 	a.workload = cmp.Or(a.workload, a.Holder())
 	if parsed, err := net.ParseMAC(mac); err == nil && slices.Max(parsed) > 0 { // an unconfigured VF has all zeros
 		a.MAC = parsed.String()

@@ -20,7 +20,7 @@ func TestDuplicatesAreFoundBetweenVLAN1AndNoVLAN(t *testing.T) {
 			{IP: "10.0.0.5", Network: "ns/old", Kind: "pod", Name: "a", workload: "a"},
 			{IP: "10.0.0.5", Network: "ns/edited", Kind: "pod", Name: "b", workload: "b"},
 		}}
-		l.markDuplicates([]rest.Object{nad("old", 0), nad("edited", vlan)})
+		l.markDuplicates(t.Context(), nil, []rest.Object{nad("old", 0), nad("edited", vlan)})
 		if got := l.Addresses[0].Duplicate != ""; got != want {
 			t.Errorf("beside VLAN %d: the address is a duplicate: %t, want %t", vlan, got, want)
 		}

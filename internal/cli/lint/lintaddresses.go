@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 
+	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/validate"
 	dravalidate "github.com/weftnet/weft/internal/dra/validate"
@@ -22,7 +24,8 @@ type podChecker struct {
 	*World
 	networks map[plan.NADRef]*validate.Addressing
 	devices  map[string][]dravalidate.Device // by claim
-	owners   map[addressUse]string           // the first pod that uses each fixed address
+	scopes   map[plan.NADRef]cluster.Scope
+	owners   map[addressUse][]owner // the first pod that uses each fixed address, in each space
 	warnings []rule.Finding
 }
 
@@ -34,17 +37,30 @@ type networkAddress struct {
 
 // addressUse keeps the VMs of a cluster apart from pods, which include their own launchers.
 type addressUse struct {
-	networkAddress
-	storedVM bool
+	segment, address string
+	storedVM         bool
+}
+
+// owner is a pod with a fixed address.
+type owner struct {
+	pod     string
+	network plan.NADRef
 }
 
 // checkAddresses finds conflicts between networks and between pods.
 func (w *World) checkAddresses(devices map[string][]dravalidate.Device) []rule.Finding {
-	c := podChecker{World: w, networks: map[plan.NADRef]*validate.Addressing{}, devices: devices, owners: map[addressUse]string{}}
+	c := podChecker{
+		World:    w,
+		networks: map[plan.NADRef]*validate.Addressing{},
+		devices:  devices,
+		scopes:   map[plan.NADRef]cluster.Scope{},
+		owners:   map[addressUse][]owner{},
+	}
 	var networks []*validate.Addressing
 	for _, nad := range w.Set.NADs {
 		a := validate.Addresses(nad.Ref, nad.Config, (&node{w: w}).read)
 		c.networks[nad.Ref] = &a
+		c.scopes[nad.Ref] = cluster.ScopeOf(nad.Ref.Namespace+"/"+nad.Ref.Name, nad.NAD)
 		networks = append(networks, &a)
 	}
 	c.warnings = checkOverlaps(networks)
@@ -120,12 +136,28 @@ func (c *podChecker) use(pod, field string, a networkAddress) {
 	if workload.surges {
 		c.warn(rule.FixedAddressRollout, pod, field, "a rolling update starts the new pod while the old one still has the address %s; set spec.strategy.type to Recreate", a.address)
 	}
-	switch use := (addressUse{a, workload.stored}); {
-	case workload.stored && !workload.vm, a.network.Name == "":
-	case c.owners[use] != "":
-		c.warn(rule.DuplicateAddress, pod, field, "%s also uses %s on network %s/%s; give each pod its own address",
-			c.owners[use], a.address, a.network.Namespace, a.network.Name)
-	default:
-		c.owners[use] = pod
+	if hasOwnPods := workload.stored && !workload.vm; !hasOwnPods && a.network.Name != "" {
+		c.checkOwners(pod, field, a)
 	}
+}
+
+// checkOwners warns if another pod has a fixed address on the same segment.
+func (c *podChecker) checkOwners(pod, field string, a networkAddress) {
+	workload := c.workloads[pod]
+	scope := c.scopes[a.network]
+	use := addressUse{cmp.Or(scope.Segment, a.network.Namespace+"/"+a.network.Name), a.address, workload.stored}
+	i := slices.IndexFunc(c.owners[use], func(o owner) bool { return scope.SharesSpace(c.scopes[o.network]) })
+	if i < 0 {
+		c.owners[use] = append(c.owners[use], owner{pod, a.network})
+		return
+	}
+
+	other := c.owners[use][i]
+	if theirs := c.workloads[other.pod]; theirs.namespace == workload.namespace && theirs.controller.OtherRevision(workload.controller) {
+		c.warn(rule.FixedAddressRollout, pod, field, "%s of another revision also requests %s, so the rolling update cannot end; "+
+			"set the Deployment's spec.strategy.type to Recreate", other.pod, a.address)
+		return
+	}
+	c.warn(rule.DuplicateAddress, pod, field, "%s also uses %s on network %s/%s; give each pod its own address",
+		other.pod, a.address, other.network.Namespace, other.network.Name)
 }

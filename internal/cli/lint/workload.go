@@ -27,6 +27,9 @@ type workload struct {
 	claims   []podClaim
 	ips      []netip.Addr // of a running pod
 
+	namespace  string
+	controller facts.Controller // of a pod
+
 	manifest *manifests.Object // only of a VM that has claims
 }
 
@@ -52,6 +55,9 @@ func newWorkload(o manifests.Object) workload {
 		vm:       strings.HasPrefix(o.Kind, "VirtualMachine"),
 		claims:   podClaims(o),
 		ips:      podIPs(o),
+
+		namespace:  o.Ref.Namespace,
+		controller: controllerOf(o),
 	}
 
 	meta := child(templateOf(o), "metadata")
@@ -67,8 +73,18 @@ func newWorkload(o manifests.Object) workload {
 // templateOf returns the template of a workload or VM. A pod or VMI is its own template.
 func templateOf(o manifests.Object) *yaml.Node { return child(o.Node, o.Template...) }
 
+func controllerOf(o manifests.Object) facts.Controller {
+	for _, owner := range listAt(o.Node, "metadata", "ownerReferences") {
+		if textAt(owner, "controller") == "true" {
+			return facts.ControllerOf(textAt(owner, "kind"), textAt(owner, "name"), stringMap(child(o.Node, "metadata", "labels")))
+		}
+	}
+	return facts.Controller{}
+}
+
 func replicasOf(o manifests.Object) int {
-	if facts.Finished(textAt(o.Node, "status", "phase")) {
+	terminating := textAt(o.Node, "metadata", "deletionTimestamp") != ""
+	if terminating || facts.Finished(textAt(o.Node, "status", "phase")) {
 		return 0
 	}
 	if o.Kind == "DaemonSet" {
