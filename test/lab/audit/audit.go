@@ -212,7 +212,7 @@ func (s Snapshot) checkLeased(all []attachment) (errs []error) {
 	return errs
 }
 
-// checkLeases requires that each holder has the address, and that a claim lists a lease without holders.
+// checkLeases requires that each holder has the address, and that a claim lists a lease without holders, unless that is a reservation.
 func (s Snapshot) checkLeases(all []attachment) (errs []error) {
 	for _, lease := range s.Leases {
 		l := lease.Spec
@@ -222,7 +222,7 @@ func (s Snapshot) checkLeases(all []attachment) (errs []error) {
 				errs = append(errs, fmt.Errorf("%s is leased to %s/%s on %s, which does not have it", l.Address, h.Pod.Name, h.Interface, h.Node))
 			}
 		}
-		if len(l.Holders) == 0 && !slices.ContainsFunc(s.Claims, func(c Claim) bool {
+		if len(l.Holders) == 0 && !lease.Reserved() && !slices.ContainsFunc(s.Claims, func(c Claim) bool {
 			return c.Metadata.Name == l.Claim.Name && slices.ContainsFunc(c.Status.IPs, func(p netip.Prefix) bool { return p.Addr() == l.Address })
 		}) {
 			errs = append(errs, fmt.Errorf("the lease of %s has neither a holder nor a claim", l.Address))

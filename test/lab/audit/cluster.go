@@ -26,13 +26,23 @@ type Objects struct {
 
 // Lease is an AddressLease.
 type Lease struct {
-	Metadata struct{ Labels map[string]string }
+	Metadata struct{ Labels, Annotations map[string]string }
 	Spec     struct {
 		Space   string
 		Address netip.Addr
 		Claim   Reference
 		Holders []Holder
 	}
+}
+
+// Reserved reports whether the lease only keeps an address that a workload has requested.
+func (l Lease) Reserved() bool {
+	return len(l.Spec.Holders) == 0 && l.Metadata.Annotations["weftnet.github.io/released-at"] != ""
+}
+
+// ReadLeases reads all leases.
+func ReadLeases(ctx context.Context, kube *kubernetes.Clientset) ([]Lease, error) {
+	return list[Lease](ctx, kube, "/apis/weftnet.github.io/v1alpha1/addressleases")
 }
 
 // Holder is an interface that a lease names.
@@ -69,7 +79,7 @@ func ReadObjects(ctx context.Context, kube *kubernetes.Clientset, namespace stri
 		return Objects{}, err
 	}
 	o := Objects{Pods: pods.Items, Slices: endpoints.Items, Events: events.Items}
-	if o.Leases, err = list[Lease](ctx, kube, "/apis/weftnet.github.io/v1alpha1/addressleases"); err != nil {
+	if o.Leases, err = ReadLeases(ctx, kube); err != nil {
 		return Objects{}, err
 	}
 	o.Claims, err = list[Claim](ctx, kube, "/apis/k8s.cni.cncf.io/v1alpha1/namespaces/"+namespace+"/ipamclaims")

@@ -95,6 +95,10 @@ func (c *chaos) beginChange() {
 
 func (c *chaos) scale() {
 	w := pick(c, c.workloads...)
+	if w.fixed {
+		c.restart(w)
+		return
+	}
 	w.replicas = pickOther(c, w.replicas, 1, 2, 3, 4)
 	c.note("scale %s to %d", w.name, w.replicas)
 	c.applyWorkload(w)

@@ -48,6 +48,7 @@ type chaosNetwork struct {
 	first   int // the lowest host number in the ranges
 	exclude []netip.Addr
 	gateway netip.Addr
+	fixed   netip.Addr // that its one pod requests
 }
 
 // allows reports whether a new pod may get an address. Later edits do not affect a method value.
@@ -79,6 +80,9 @@ func (n chaosNetwork) config() string {
 	plugin := `"type":"macvlan","master":"chaos1"`
 	if n.bridge {
 		plugin = `"type":"bridge","bridge":"chaos0"`
+	}
+	if n.fixed.IsValid() {
+		plugin += fmt.Sprintf(`,"args":{"cni":{"ips":[%q]}}`, n.fixed)
 	}
 	if n.sbr {
 		return fmt.Sprintf(`{"cniVersion":"1.0.0","name":%q,"plugins":[{%s,"ipam":{%s}},{"type":"sbr","table":100}]}`, n.Name, plugin, ipam)
@@ -123,6 +127,7 @@ type workload struct {
 	replicas   int
 	revision   int
 	node       string // for all its pods, or empty
+	fixed      bool   // its one pod has a fixed address
 }
 
 func (c *chaos) createWorkloads() {
@@ -131,7 +136,12 @@ func (c *chaos) createWorkloads() {
 		{Network: audit.Network{Name: "backend", Subnets: subnets("10.71.0.0/26", "fd00:71::/122"), Leased: true, Sticky: true}, order: "lowest", bridge: true},
 		{Network: audit.Network{Name: "extra", Subnets: subnets("10.72.0.0/26"), Leased: true}, order: "random", sbr: true},
 		{Network: audit.Network{Name: "legacy", Subnets: subnets("10.73.0.0/26")}, order: "lowest"},
+		{
+			Network: audit.Network{Name: "lan", Subnets: subnets("10.74.0.0/26"), Leased: true}, order: "lowest",
+			gateway: netip.MustParseAddr("10.74.0.1"), fixed: netip.MustParseAddr("10.74.0.2"),
+		},
 	}
+	c.shell("ip address add 10.74.0.1/26 dev chaos2")
 	for _, n := range c.networks {
 		n.first = 2
 		c.nad(n.Name, n.config())
@@ -141,6 +151,7 @@ func (c *chaos) createWorkloads() {
 		{kind: "StatefulSet", name: "db", networks: "storage,backend", replicas: 2},
 		// host-local is correct only on one node.
 		{kind: "Deployment", name: "batch", networks: "legacy", replicas: 2, node: c.node.Name},
+		{kind: "Deployment", name: "dns", networks: "lan", replicas: 1, fixed: true},
 	}
 	for _, w := range c.workloads {
 		c.applyWorkload(w)
@@ -192,6 +203,9 @@ func (w *workload) podTemplate(restartPolicy, script string) string {
 func (c *chaos) applyWorkload(w *workload) {
 	c.t.Helper()
 	strategy := "revisionHistoryLimit: 1\n  strategy: {rollingUpdate: {maxSurge: 50%, maxUnavailable: 50%}}"
+	if w.fixed {
+		strategy = "revisionHistoryLimit: 1\n  strategy: {type: Recreate}"
+	}
 	if w.kind == "StatefulSet" {
 		strategy = "podManagementPolicy: Parallel"
 	}
@@ -229,11 +243,13 @@ func (c *chaos) deleteWorkloads() {
 	c.jobs = 0
 	c.await("all leases and claims to be deleted", func([]audit.Sandbox) error {
 		o, err := audit.ReadObjects(c.t.Context(), c.kube, c.ns)
+		o.Leases = slices.DeleteFunc(o.Leases, audit.Lease.Reserved)
 		if err == nil && len(o.Pods)+len(o.Leases)+len(o.Claims) > 0 {
 			err = fmt.Errorf("%d pods, %d leases and %d claims are left", len(o.Pods), len(o.Leases), len(o.Claims))
 		}
 		return err
 	})
+	c.waitForNoLeases()
 }
 
 // settled returns nil if exactly the wanted pods run, and the last Job has finished.

@@ -43,7 +43,7 @@ func TestDiagnosis(t *testing.T) {
 	r.run("conflict", (*diagnosisRig).addressConflict)
 	r.run("check network", (*diagnosisRig).faultyNode)
 	r.kubectl("delete", "pods", "--all")
-	r.waitForNone("addressleases")
+	r.waitForNoLeases()
 }
 
 // run runs a subtest, so that its failure does not hide those of other causes.

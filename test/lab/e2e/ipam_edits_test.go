@@ -40,12 +40,7 @@ func TestIPAMEdits(t *testing.T) {
 	r.fixedAddress()
 	r.orphanedStatefulSet()
 	r.kubectl("delete", "deployments,statefulsets,pods", "--all", "--cascade=foreground")
-	r.wait("all leases to be released", func() error {
-		if left := r.kubectl("get", "addressleases"); left != "" {
-			return fmt.Errorf("left:\n%s", left)
-		}
-		return nil
-	})
+	r.waitForNoLeases()
 }
 
 type editRig struct{ *ipamRig }

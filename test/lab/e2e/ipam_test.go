@@ -29,12 +29,7 @@ func TestIPAM(t *testing.T) {
 	r.deleteDuringOutage()
 	r.command("kubectl delete ipamclaim db-0.net1")
 	r.command("kubectl scale deployment/web statefulset/db --replicas=0")
-	r.wait("all leases to be released", func() error {
-		if left := r.kubectl("get", "addressleases"); left != "" {
-			return fmt.Errorf("left:\n%s", left)
-		}
-		return nil
-	})
+	r.waitForNoLeases()
 	r.follow(manual.Section(t, "guides/ipam.md", "Turn IPAM off")) // fails if Helm has deleted the CRD
 }
 

@@ -40,7 +40,7 @@ func TestLANFaults(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	r.waitForNone("addressleases")
+	r.waitForNoLeases()
 	r.run("refused-token", (*diagnosisRig).refusedToken)
 }
 

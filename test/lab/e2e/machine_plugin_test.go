@@ -157,7 +157,7 @@ func (r *pluginRig) testpmdOnNIC() {
 func (r *pluginRig) deletePods() {
 	r.t.Helper()
 	r.kubectl("delete", "pods", "--all", "--now", "--timeout="+r.timeout.String())
-	r.waitForNone("addressleases")
+	r.waitForNoLeases()
 }
 
 // reportedAddress waits until network-status has one address for an interface.

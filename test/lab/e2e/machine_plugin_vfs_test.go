@@ -123,7 +123,7 @@ func (r *pluginRig) collectsAnOrphanedVF() {
 		}
 		return nil
 	})
-	r.waitForNone("addressleases")
+	r.waitForNoLeases()
 	r.create("next", "last", withVF("sriov_b"))
 	r.running("next")
 	r.prints("kubectl exec next -- ping -c1 -W5 "+lab.DataAddress, "… 1 packets received …")

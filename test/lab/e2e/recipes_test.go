@@ -130,7 +130,7 @@ func (r *manualRig) deletionRecipe() {
 	r.event("late", "does not exist")
 	stillOpen()
 	r.remove("near", "far")
-	r.waitForNone("addressleases")
+	r.waitForNoLeases()
 
 	r.pipe(manual.Code(r.t, "guides/pod-networks.md", "{name: extra}"), "kubectl apply -f -")
 	r.running("late")

@@ -202,7 +202,7 @@ func (r *restoreRig) restoresEtcd() {
 		r.t.Errorf("Weft's containers changed from %s to %s, want no restart", before, after)
 	}
 	r.remove("server", "client", "first", "second")
-	r.waitForNone("addressleases")
+	r.waitForNoLeases()
 }
 
 func (r *restoreRig) weftContainers() string {

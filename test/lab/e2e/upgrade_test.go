@@ -18,6 +18,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/lab/audit"
 	"github.com/weftnet/weft/test/lab/build"
 )
 
@@ -80,7 +81,7 @@ func upgradeWithNetworks(base *rig, old build.Release) {
 	r.create("leased", "leased", withGracePeriod)
 	r.hasNetworks(r.running("leased"), 1)
 	r.remove("leased") // as a rollback requires
-	r.waitForNone("addressleases")
+	r.waitForNoLeases()
 	r.rollBack(old)
 }
 
@@ -197,6 +198,19 @@ func (r *rig) waitForNone(resource string) {
 		}
 		return nil
 	})
+}
+
+// waitForNoLeases waits until only reservations are left, and deletes those for the next scenario.
+func (r *rig) waitForNoLeases() {
+	r.t.Helper()
+	r.wait("all leases to be released", func() error {
+		leases, err := audit.ReadLeases(r.ctx(), r.kube)
+		if held := slices.DeleteFunc(leases, audit.Lease.Reserved); len(held) > 0 {
+			return fmt.Errorf("left: %+v", held)
+		}
+		return err
+	})
+	r.kubectl("delete", "addressleases", "--all")
 }
 
 func (r upgradeRig) upgrade(old build.Release, values ...string) {
