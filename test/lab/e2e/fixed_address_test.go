@@ -60,7 +60,7 @@ func TestFixedAddress(t *testing.T) {
 
 	t.Log("reservation")
 	r.run("kubectl scale deployment/home --replicas=0")
-	r.prints("weft get addresses", "reserved until")
+	r.prints("weft get addresses", homePod+" … reserved until …")
 	r.onSecondNode(func() { r.run("kubectl scale deployment/home --replicas=1") })
 	r.awaitOnePodEach()
 	has(t, r.run("kubectl -n kube-system logs -l app.kubernetes.io/name=weft --tail=-1 | grep -w "+homePod), "leased an address", "released an address")
@@ -69,7 +69,7 @@ func TestFixedAddress(t *testing.T) {
 	r.home.reset()
 	r.withOnePodAtATime(func() {
 		r.cut("ip daddr " + homeControlPlane)
-		r.prints("kubectl get events", "still answers for it")
+		r.prints("kubectl get events", "… still answers for it; …")
 	})
 	assert.Zero(t, r.home.failures())
 
@@ -77,13 +77,12 @@ func TestFixedAddress(t *testing.T) {
 	r.cut("")
 	r.run("kubectl rollout status deployment/home")
 	r.home.awaitAnswer(r.rig)
-	r.run("kubectl delete deployment control --wait=false")
-	r.run("weft get addresses") // exits with 1 for a duplicate of weft-ipam
+	r.run("weft get addresses " + homePod) // exits with 1 for a duplicate
 	doctor, _ := r.attempt("weft doctor --cluster")
 	assert.NotContains(t, doctor, homePod)
 
 	r.reconnect()
-	r.run("kubectl delete deployment home --cascade=foreground")
+	r.run("kubectl delete deployment home control --cascade=foreground")
 	r.waitForNoLeases()
 }
 
@@ -116,7 +115,7 @@ func TestFixedAddressTargets(t *testing.T) {
 	drain, _ := measure("drain", rounds, r.drainSecondNode)
 	failure, static := measure("node failure", 1, func() {
 		r.cut("")
-		r.prints("kubectl get pods", "Terminating")
+		r.prints("kubectl get pods", "home-… Terminating …\ncontrol-… Terminating …")
 		r.home.awaitAnswer(r.rig)
 		r.control.awaitAnswer(r.rig)
 		r.reconnect()
