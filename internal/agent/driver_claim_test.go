@@ -4,7 +4,6 @@
 package agent
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"log/slog"
@@ -27,6 +26,7 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/internal/host/pci"
+	"github.com/weftnet/weft/internal/host/statedir"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 )
 
@@ -70,9 +70,17 @@ spec:
   pools: [{name: fast, filter: {deviceManagers: [sr-iov]}}]
 `
 
-// TestClaim follows a claim through the agent: VFs are created, one is prepared and handed over, a
-// second pod gets it only after the first has ended, and the kubelet unprepares it.
-func TestClaim(t *testing.T) {
+// driverNode is an agent with the network driver on a fake kernel, and the objects of claimObjects.
+type driverNode struct {
+	agent    *Agent
+	host     *kerneltest.Host
+	server   *kubetest.Server
+	kubelet  *kubelettest.Kubelet
+	stateDir string
+}
+
+func startDriverNode(t *testing.T) driverNode {
+	t.Helper()
 	own, err := kernel.OpenNetns("/proc/thread-self/ns/net")
 	if err != nil {
 		t.Fatal(err)
@@ -94,6 +102,8 @@ func TestClaim(t *testing.T) {
 	if err := os.Mkdir(state, 0o700); err != nil {
 		t.Fatal(err)
 	}
+	// Releases up to 0.13.0 recorded the VFs that they created.
+	require.NoError(t, os.CopyFS(filepath.Join(state, statedir.PFs), os.DirFS("testdata/pfs")))
 	// With a saved config the driver does not wait for /version, which the fake API server lacks.
 	if err := os.WriteFile(filepath.Join(state, "networkdriver.json"), []byte(`{}`), 0o600); err != nil {
 		t.Fatal(err)
@@ -115,17 +125,23 @@ networkDriver: {enabled: true, kubeletDir: %[3]s, nriSocket: %[1]s/nri.sock, cdi
 		t.Fatal(err)
 	}
 	a.UseKernel(inMemory{host})
-	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
-	go func() { ended <- a.Run(ctx) }()
-	defer func() {
-		cancel()
+	go func() { ended <- a.Run(t.Context()) }()
+	t.Cleanup(func() {
 		if err := <-ended; err != nil {
 			t.Error(err)
 		}
-	}()
+	})
 	kubelet.WaitFor(driverName)
 	eventually.True(t, "two VFs", func() bool { return len(a.driver.Devices()) == 2 })
+	return driverNode{a, host, server, kubelet, state}
+}
+
+// TestClaim follows a claim through the agent: VFs are created, one is prepared and handed over, a
+// second pod gets it only after the first has ended, and the kubelet unprepares it.
+func TestClaim(t *testing.T) {
+	n := startDriverNode(t)
+	a, host, server, kubelet := n.agent, n.host, n.server, n.kubelet
 	before := host.Snapshot()
 	prepareClaim(t, kubelet)
 	handOver(t, a, host, server)

@@ -94,6 +94,8 @@ type bench interface {
 	pf(i int) pci.Addr
 	bind(t *testing.T, addr pci.Addr, driver string)
 	unbind(t *testing.T, addr pci.Addr)
+	// open opens a function's VFIO device, as a VM does.
+	open(t *testing.T, f pci.Function) (closeDevice func())
 	// late creates VFs whose links appear when the result is called.
 	late(t *testing.T, pf pci.Addr, n int) (appear func())
 }

@@ -414,6 +414,13 @@ func driverRules() []rule {
 			assert.Equal(t, "vfio-pci", f.Driver)
 			assert.Empty(t, f.Netdevs)
 			assert.NotEmpty(t, f.IOMMUGroup)
+			assert.False(t, f.Opened, "before it is opened")
+			for range 2 {
+				closeDevice := b.open(t, f)
+				assert.True(t, must1(b.Function(l.PCI))(t).Opened, "while it is open")
+				closeDevice()
+				assert.False(t, must1(b.Function(l.PCI))(t).Opened, "after it is closed")
+			}
 			_, err := b.LinkOf(host, l.PCI)
 			assert.ErrorIs(t, err, kernel.ErrNoLink)
 			wantVF(t, b, b.pf(0), kernel.VF{ID: 0, VLAN: 100})

@@ -10,6 +10,25 @@ import (
 	"github.com/weftnet/weft/internal/host/pci"
 )
 
+// A kernel driver enables its functions too.
+func TestOnlyAnEnabledVFIOFunctionIsOpen(t *testing.T) {
+	for _, c := range []struct {
+		driver, enable string
+		want           bool
+	}{{"vfio-pci", "1", true}, {"vfio-pci", "0", false}, {"iavf", "1", false}} {
+		files := nicFiles()
+		files[root+"0000:03:00.2/driver"] = "-> ../../../../bus/pci/drivers/" + c.driver
+		files[root+"0000:03:00.2/enable"] = c.enable + "\n"
+
+		f, err := tree(t, files).Function("0000:03:00.2")
+
+		must(t, err)
+		if f.Opened != c.want {
+			t.Errorf("%s with enable %s: Opened is %t", c.driver, c.enable, f.Opened)
+		}
+	}
+}
+
 func TestNoIOMMU(t *testing.T) {
 	files := nicFiles()
 	for _, step := range []struct{ want, fix string }{

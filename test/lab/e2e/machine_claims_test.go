@@ -14,6 +14,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/test/binaries"
 	"github.com/weftnet/weft/test/lab"
@@ -38,9 +40,11 @@ func TestWorkloadClaims(t *testing.T) {
 	r.offers(1, "0000-00-14-0", "0000-00-14-2", "0000-00-14-4", "0000-00-14-6")
 	_, r.links = r.vfs()
 	lab.Apply(t, objects+"---\n"+template("static", sriovClass, claimParameters(t, manual.Section(t, "guides/dra.md", "Addresses")))+template("dpdk", sriovClass, claimParameters(t, manual.Section(t, "guides/dpdk.md", "Claim a VF for DPDK")))+
+		template("second", sriovClass, `{podIfName: net2}`)+
 		template("peer", sriovClass, `{podIfName: net1, ipv4Addr: 192.0.2.1/24, ipv6Addr: "2001:db8::1/64"}`), "--namespace="+r.ns)
 	r.part("addresses", r.staticAddresses)
 	r.part("leased addresses", func() { r.leasedAddresses(sriovClass) })
+	r.part("two claims of one pool", r.poolVariable)
 	r.part("DPDK", r.dpdk)
 	r.part("whole NIC", r.wholeNIC)
 }
@@ -88,6 +92,18 @@ func (r *machineRig) staticAddresses() {
 	}
 }
 
+func (r *machineRig) poolVariable() {
+	r.create("router", "", claiming("peer", "second"), defaultCapabilities)
+	r.running("router")
+
+	claimed := strings.Fields(r.exec("router", "sh", "-c", "echo ${PCIDEVICE_CLAIM0_NET:?} ${PCIDEVICE_CLAIM1_NET:?}"))
+	pool := strings.TrimSpace(r.exec("router", "sh", "-c", "echo $PCIDEVICE_NETWORKDRIVER_CILIUM_IO_SRIOV_POOL"))
+
+	assert.ElementsMatch(r.t, claimed, strings.Split(pool, ","))
+	r.remove("router")
+	r.waitReleased()
+}
+
 // dpdk has dpdk-testpmd answer another pod's pings from a non-privileged container.
 func (r *machineRig) dpdk() {
 	r.install("dpdk", r.testpmdFiles())
@@ -107,6 +123,8 @@ func (r *machineRig) dpdk() {
 		defer func() { r.t.Log(r.exec("dpdk", "sh", "-c", "head -n 40 /dev/shm/log; tail -n 14 /dev/shm/log")) }()
 		r.podPrints("peer", "ping -c3 -W5 192.0.2.77") // testpmd answers for any address
 	}()
+	vfio := strings.TrimSpace(r.exec("dpdk", "sh", "-c", "echo $PCIDEVICE_CLAIM0_NET"))
+	assert.Equal(r.t, "1", strings.TrimSpace(r.on("cat /sys/bus/pci/devices/"+vfio+"/enable")), "while DPDK has the VF open")
 	r.remove("dpdk", "peer")
 }
 

@@ -59,7 +59,7 @@ func DefaultModules() []string {
 	return []string{
 		"igb", "igbvf", "dummy", "8021q", "macvlan", "ipvlan", "bridge", "veth", "vrf", "bonding", "tun", "vxlan",
 		"vfio_pci", "virtio_pci", "virtio_net", "virtio_blk", "crc32c_generic", "ext4", "9pnet_virtio", "9p",
-		"crc32_generic", "rdma_rxe", "nf_tables", "nft_ct", "nf_conntrack_bridge", "nft_meta_bridge",
+		"crc32_generic", "rdma_rxe", "nf_tables", "nft_ct", "nf_conntrack_bridge", "nft_meta_bridge", "vfio_iommu_type1",
 	}
 }
 

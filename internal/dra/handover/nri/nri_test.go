@@ -344,3 +344,15 @@ func TestEndDuringHook(t *testing.T) {
 	<-ended
 	r.until("attach p1 s1 /run/netns/a")
 }
+
+func TestContainerGetsTheCompletedVariablesOfItsPools(t *testing.T) {
+	rt, _ := newRig(t).runtime()
+	container := &api.Container{Id: "c1", Env: []string{"POOL=b"}}
+
+	got, err := rt.CreateContainer(t.Context(), &api.CreateContainerRequest{Pod: pod("s1", "/run/netns/s1"), Container: container})
+
+	require.NoError(t, err)
+	env := got.GetAdjust().GetEnv()
+	require.NotEmpty(t, env)
+	assert.Equal(t, "POOL=a,b", env[len(env)-1].ToOCI())
+}
