@@ -6,6 +6,8 @@ package plan_test
 import (
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/tenant"
@@ -77,4 +79,24 @@ func TestNewRuleAffectsOnlyNewAttachments(t *testing.T) {
 	in.Attached = []plan.Attached{{Network: "defnet", IfName: "eth0"}, {Network: "default/neta", IfName: "net1", Selected: true}}
 	_, err := plan.Make(in)
 	wantError(t, err, cnierr.Config, "cannot use network other/netb")
+}
+
+func TestRequestThatNoKnownPluginChecksIsMarked(t *testing.T) {
+	const requested = `[{"name":"lan","ips":["10.0.0.5/24"]}]`
+	for name, c := range map[string]struct {
+		ipam, networks string
+		want           bool
+	}{
+		"an unknown plugin":   {`"type":"nv-ipam"`, requested, true},
+		"through cni-args":    {`"type":"nv-ipam"`, `[{"name":"lan","cni-args":{"ips":["10.0.0.5/24"]}}]`, true},
+		"an assigned address": {`"type":"nv-ipam"`, "lan", false},
+		"host-local":          {`"type":"host-local","subnet":"10.0.0.0/24"`, requested, false},
+		"static":              {`"type":"static"`, requested, false},
+	} {
+		config := `{"cniVersion":"1.0.0","type":"macvlan","capabilities":{"ips":true},"ipam":{` + c.ipam + `}}`
+
+		p := mustPlan(t, onLAN(plan.IPAMDisabled, config, c.networks))
+
+		assert.Equal(t, c.want, p.Attachments[1].Unchecked, name)
+	}
 }

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"unsafe"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -77,6 +78,11 @@ func (b *fakeBench) moveUnchecked(from kernel.Namespace, index int, to kernel.Na
 func (b *fakeBench) bind(t *testing.T, addr pci.Addr, driver string) {
 	t.Helper()
 	must(t, b.Bind(addr, driver))
+}
+
+func (b *fakeBench) open(_ *testing.T, f pci.Function) func() {
+	b.ChangeFunction(f.Addr, func(f *pci.Function) { f.Opened = true })
+	return func() { b.ChangeFunction(f.Addr, func(f *pci.Function) { f.Opened = false }) }
 }
 
 func (b *fakeBench) unbind(t *testing.T, addr pci.Addr) {
@@ -286,6 +292,22 @@ func (b *realBench) bind(t *testing.T, addr pci.Addr, driver string) {
 		b.override(t, addr, "")
 	}
 	write(t, filepath.Join(sysfs, "bus/pci/drivers", driver, "bind"), string(addr))
+}
+
+func (*realBench) open(t *testing.T, f pci.Function) func() {
+	t.Helper()
+	const setIOMMU, setContainer, getDevice, type1 = 0x3b66, 0x3b68, 0x3b6a, 3 // from linux/vfio.h
+	container := must1(unix.Open("/dev/vfio/vfio", unix.O_RDWR, 0))(t)
+	group := must1(unix.Open("/dev/vfio/"+f.IOMMUGroup, unix.O_RDWR, 0))(t)
+	must(t, unix.IoctlSetPointerInt(group, setContainer, container))
+	must(t, unix.IoctlSetInt(container, setIOMMU, type1))
+
+	name := must1(unix.BytePtrFromString(string(f.Addr)))(t)
+	device, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(group), getDevice, uintptr(unsafe.Pointer(name)))
+	if errno != 0 {
+		t.Fatalf("open the VFIO device %s: %v", f.Addr, errno)
+	}
+	return func() { must(t, errors.Join(unix.Close(int(device)), unix.Close(group), unix.Close(container))) }
 }
 
 func (b *realBench) unbind(t *testing.T, addr pci.Addr) {
