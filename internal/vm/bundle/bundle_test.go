@@ -11,8 +11,11 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/vm/bundle"
+	"github.com/weftnet/weft/vmistatus"
 )
 
 const some = `vmi:
@@ -134,6 +137,8 @@ func TestAnonymizeSecrets(t *testing.T) {
 `, 1)
 	whole = strings.Replace(whole, "vm-10.1.2.3}", `vm, annotations: {last-applied: "hunter2"}}`, 1)
 	whole = strings.Replace(whole, "pod: {metadata: {annotations: {", `pod: {spec: {containers: [{name: c, env: [{name: e, value: hunter2}]}]}, metadata: {annotations: {other: hunter2, `, 1)
+	whole = strings.Replace(whole, "masquerade: {}}", "masquerade: {}, dhcpOptions: {bootFileName: hunter2}}", 1)
+	whole = strings.Replace(whole, "<domain><devices>", "<domain><os><cmdline>token=hunter2</cmdline></os><devices><disk><source name='hunter2'/></disk>", 1)
 	b := parse(t, whole)
 	anonymous, err := bundle.Anonymize(b)
 	if err != nil {
@@ -147,11 +152,27 @@ func TestAnonymizeSecrets(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n := bytes.Count(before, []byte("hunter2")); n != 4 || bytes.Contains(after, []byte("hunter2")) {
+	if n := bytes.Count(before, []byte("hunter2")); n != 7 || bytes.Contains(after, []byte("hunter2")) {
 		t.Errorf("of %d passwords some are left:\n%s", n, after)
 	}
 	if diff := cmp.Diff(decisions(b.Replay(true)), decisions(anonymous.Replay(true))); diff != "" {
 		t.Errorf("other decisions:\n%s", diff)
+	}
+}
+
+func TestAnonymizedDomainIsRefusedIfTheOriginalWas(t *testing.T) {
+	for name, domain := range map[string]string{
+		"malformed":         "<domain><devices><interface>",
+		"too many elements": "<domain>" + strings.Repeat("<a/>", 1<<20) + "</domain>",
+	} {
+		b := parse(t, some)
+		b.DomainXML = &domain
+
+		anonymous, err := bundle.Anonymize(b)
+
+		require.NoError(t, err, name)
+		require.Error(t, vmistatus.FromXML([]byte(domain)).Err, name)
+		assert.Error(t, vmistatus.FromXML([]byte(*anonymous.DomainXML)).Err, name)
 	}
 }
 
