@@ -109,7 +109,7 @@ func BenchmarkPolicyPeers(b *testing.B) {
 			r := newPolicyRig(b)
 			r.putPeers(peers - 1)
 			r.putPolicy("default", "lan", fromWeb)
-			agent := r.startReady(defaultHeap)
+			agent, group := r.startInCgroup(b)
 			for i := range 10 {
 				if i > 0 {
 					r.inPod("ip link set net1 down") // the next pod has the same addresses
@@ -135,6 +135,7 @@ func BenchmarkPolicyPeers(b *testing.B) {
 			b.ReportMetric(median(took), "ms-median")
 			b.ReportMetric(slices.Max(took).Seconds()*1000, "ms-max")
 			b.ReportMetric(float64(agent.highWater(b))/mib, "MiB-peak")
+			b.ReportMetric(group.PeakMiB(), "MiB-cgroup")
 		})
 	}
 }

@@ -110,11 +110,24 @@ func BenchmarkPolicyCluster(b *testing.B) {
 	}
 }
 
+// startInCgroup starts an agent with the chart's GOMEMLIMIT, and waits until it is ready.
+func (r *rig) startInCgroup(b *testing.B) (*process, realistic.Cgroup) {
+	b.Helper()
+	group := realistic.NewCgroup(b)
+	cmd := r.command()
+	cmd.Env = append(cmd.Env, defaultHeap)
+	group.Add(cmd)
+
+	agent := r.startCommand(cmd)
+	r.await("the agent is ready", func() bool { return r.node().Ready })
+	return agent, group
+}
+
 func (r *policyRig) listTwice(b *testing.B) {
 	b.Helper()
 	const patience = 15 * time.Minute
 	start := time.Now()
-	agent := r.startReady(defaultHeap)
+	agent, group := r.startInCgroup(b)
 	peak := realistic.WatchMemory(agent.cmd.Process.Pid)
 	eventually.Within(b, patience, "the first ADD", func() error { return r.call("ADD", "p", podAnnotations("lan")).Run() })
 	b.ReportMetric(time.Since(start).Seconds(), "s-first-ADD")
@@ -132,5 +145,6 @@ func (r *policyRig) listTwice(b *testing.B) {
 	r.del("p")
 	r.stop()
 	b.ReportMetric(peak(), "MiB-peak")
+	b.ReportMetric(group.PeakMiB(), "MiB-cgroup")
 	b.ReportMetric((agent.cmd.ProcessState.UserTime() + agent.cmd.ProcessState.SystemTime()).Seconds(), "s-CPU")
 }

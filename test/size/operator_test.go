@@ -45,8 +45,10 @@ func BenchmarkOperator(b *testing.B) {
 		for _, streamed := range []bool{true, false} {
 			b.Run(fmt.Sprintf("pods=%d/streamed=%t", pods, streamed), func(b *testing.B) {
 				for b.Loop() {
-					peak, cpu := runOperator(b, pods, streamed)
+					group := realistic.NewCgroup(b)
+					peak, cpu := runOperator(b, pods, streamed, group.Add)
 					b.ReportMetric(peak, "MiB-peak")
+					b.ReportMetric(group.PeakMiB(), "MiB-cgroup")
 					b.ReportMetric(cpu.Seconds(), "s-CPU")
 				}
 			})
@@ -58,24 +60,21 @@ func BenchmarkOperator(b *testing.B) {
 func TestOperatorListsPodsPageByPage(t *testing.T) {
 	t.Parallel()
 	const pods, limit = 6000, 128
-	if peak, _ := runOperator(t, pods, false); peak > limit {
+	if peak, _ := runOperator(t, pods, false, func(*exec.Cmd) {}); peak > limit {
 		t.Errorf("the operator took %.0f MiB, want at most %d", peak, limit)
 	}
 }
 
-// runOperator runs an operator while pods are replaced. It has the GOMEMLIMIT that the chart derives from the
-// manual's operator.memory.
-func runOperator(t testing.TB, pods int, streamed bool) (peakMiB float64, cpu time.Duration) {
+// runOperator runs an operator while pods are replaced. It has the chart's GOMEMLIMIT.
+func runOperator(t testing.TB, pods int, streamed bool, prepare func(*exec.Cmd)) (peakMiB float64, cpu time.Duration) {
 	t.Helper()
 	server, c := newCluster(t, pods)
 	server.StreamLists(streamed)
 	operator := exec.Command(filepath.Join(binaries.Weft(t, "weft-operator"), "weft-operator"),
 		"--kubeconfig="+server.Kubeconfig(nil), "--leader-election=false", "--metrics-address=", "--webhook-address="+freeAddress(t),
 		"--enable-services", "--enable-ipam", "--enable-network-driver", "--enable-placement", "--webhook")
-	operator.Env = []string{"GOMEMLIMIT=230MiB"}
-	if pods > 100_000 {
-		operator.Env = []string{"GOMEMLIMIT=345MiB"}
-	}
+	operator.Env = []string{"GOMEMLIMIT=460MiB"}
+	prepare(operator)
 	log := &logstest.Buffer{}
 	operator.Stderr = log
 	if err := operator.Start(); err != nil {
