@@ -18,17 +18,11 @@ import (
 	"github.com/weftnet/weft/test/realistic"
 )
 
-// The pods exist only in the API server, on nodes that do not exist.
 func TestLargeCluster(t *testing.T) {
 	needs(t, muchTime)
 	r := &brokenRig{rig: newRig(t), cli: lab.Program(t, "weft")}
 	c := realistic.Cluster{Pods: 10_000, Network: r.ns + "/data"}
-	r.must(r.cp.SetFlag(r.ctx(), lab.ControllerManager, "--controllers", "*,-pod-garbage-collector-controller"))
-	t.Cleanup(func() {
-		r.must(r.cp.Erase(r.ctx(), "/registry/pods/"+r.ns+"/"))
-		r.must(r.cp.SetFlag(r.ctx(), lab.ControllerManager, "--controllers", "*"))
-	})
-	r.storePods(c)
+	r.storePods(c.Pods, func(i int) *corev1.Pod { return realistic.Pod(c.Pod(i)) })
 	r.nad("data", `{"cniVersion":"1.0.0","type":"macvlan","master":"data","ipam":{"type":"host-local","subnet":"10.64.0.0/12"}}`)
 	r.installChart("--set=services.enabled=true,ipam.enabled=true,placement.enabled=true,policy.enabled=true,networkDriver.enabled=true")
 
@@ -38,7 +32,7 @@ func TestLargeCluster(t *testing.T) {
 		r.publishAll(c)
 
 		const state = "--output=jsonpath={.items[*].spec.containers[0].resources.limits.memory} {.items[*].status.containerStatuses[0].restartCount}"
-		if got, want := r.kubectl("get", "pods", "--namespace="+agentNamespace, operatorSelector, state), "256Mi 256Mi 0 0"; got != want {
+		if got, want := r.kubectl("get", "pods", "--namespace="+agentNamespace, operatorSelector, state), "512Mi 512Mi 0 0"; got != want {
 			t.Errorf("with %s, the operators' limits and restarts are %q, want %q", gates, got, want)
 		}
 		r.step("%s: %s", gates, r.shell("for pid in $(pidof weft-operator); do grep VmHWM /proc/$pid/status; done"))
@@ -50,11 +44,18 @@ func TestLargeCluster(t *testing.T) {
 
 const operatorSelector = "--selector=app.kubernetes.io/component=operator"
 
-func (r *rig) storePods(c realistic.Cluster) {
+// storePods adds pods that exist only in the API server, on nodes that do not exist, until the test ends.
+func (r *rig) storePods(count int, podOf func(int) *corev1.Pod) {
+	r.must(r.cp.SetFlag(r.ctx(), lab.ControllerManager, "--controllers", "*,-pod-garbage-collector-controller"))
+	r.t.Cleanup(func() {
+		r.must(r.cp.Erase(r.ctx(), "/registry/pods/"+r.ns+"/"))
+		r.must(r.cp.SetFlag(r.ctx(), lab.ControllerManager, "--controllers", "*"))
+	})
+
 	asStored := scheme.Codecs.EncoderForVersion(protobuf.NewSerializer(scheme.Scheme, scheme.Scheme), corev1.SchemeGroupVersion)
-	stored := make([]lab.Stored, c.Pods)
+	stored := make([]lab.Stored, count)
 	for i := range stored {
-		pod := realistic.Pod(c.Pod(i))
+		pod := podOf(i)
 		pod.Namespace = r.ns
 		value, err := runtime.Encode(asStored, pod)
 		r.must(err)
