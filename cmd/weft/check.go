@@ -42,7 +42,7 @@ func newCheck() *cobra.Command {
 	completeFlag(cmd, "node", func(cmd *cobra.Command) []string { return s.objectNames(cmd, rest.Nodes(), "") })
 	cmd.AddCommand(&cobra.Command{
 		Use:     "network NAME",
-		Aliases: slices.DeleteFunc(networkNames, func(name string) bool { return name == "network" }),
+		Aliases: slices.DeleteFunc(slices.Clone(networkNames), func(name string) bool { return name == "network" }),
 		Short:   "Measure reachability and MTU between nodes on a network",
 		Long: `This command starts one unprivileged probe pod per node, attached to a NetworkAttachmentDefinition,
 and measures the largest UDP packet that gets from each pod to each other pod. It also tests the
