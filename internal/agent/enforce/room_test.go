@@ -18,6 +18,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/internal/podspec"
 	"github.com/weftnet/weft/internal/policy"
 )
@@ -104,7 +105,8 @@ func TestNewestPodLosesItsLargeRuleUntilThereIsRoom(t *testing.T) {
 		for _, p := range older {
 			p.awaitRules(true)
 		}
-		assert.Equal(t, []string{"newest"}, faultyPods(a))
+		require.Equal(t, []string{"newest"}, faultyPods(a))
+		assert.True(t, a.Faults()[0].Cut())
 	}
 	eventually.True(t, "an event that names the limit", func() bool {
 		return strings.Contains(fmt.Sprint(n.server.Events("default")), "of the 8 MiB for the filters of one namespace on a node")
@@ -158,6 +160,9 @@ func TestFilterOfAVMCountsTwice(t *testing.T) {
 
 	err := n.start().Ensure(t.Context(), vm.key())
 
+	if !kerneltest.InMachine() && strings.Contains(fmt.Sprint(err), "nf_conntrack_bridge") {
+		t.Skip("this kernel lacks a feature: ", err)
+	}
 	assert.ErrorContains(t, err, "of the 1 MiB for the filters of one pod")
 	vm.awaitRules(false)
 }

@@ -54,10 +54,11 @@ func Unenforced(ctx context.Context, api rest.Finder, pod *corev1.Pod, agent *Ag
 	})
 	var all nodereport.UnenforcedPods
 	for _, e := range events {
-		network := cause.FromAnnotations(e.Annotations).Network
-		known := slices.ContainsFunc(all, func(u nodereport.Unenforced) bool { return u.Network == network })
+		detail := cause.FromAnnotations(e.Annotations)
+		fault := nodereport.Unenforced{Network: detail.Network, Why: "according to a recent event, " + e.Message, Cut: detail.Cause == cause.PolicyRulesCut}
+		known := slices.ContainsFunc(all, func(u nodereport.Unenforced) bool { return u.Network == fault.Network })
 		if !known && time.Since(cmp.Or(e.LastTimestamp.Time, e.CreationTimestamp.Time)) < rest.EventWindow+slack {
-			all = all.With(name, network, "according to a recent event, "+e.Message)
+			all = all.With(name, fault)
 		}
 	}
 	return all, err

@@ -15,7 +15,11 @@ import (
 func (ex *examination) checkPolicies(ctx context.Context) {
 	found, _ := cluster.Unenforced(ctx, ex.api, ex.pod, ex.agent) // readEvents has reported the error
 	for _, u := range found {
-		ex.fail(newFailure(cause.PolicyNotEnforced, "its network policies are not enforced as written: "+u.String()))
+		id := cause.PolicyNotEnforced
+		if u.Cut {
+			id = cause.PolicyRulesCut
+		}
+		ex.fail(newFailure(id, "its network policies are not enforced as written: "+u.String()))
 	}
 }
 

@@ -15,7 +15,8 @@ type UnenforcedPods []Unenforced
 type Unenforced struct {
 	Network string   `json:"network,omitempty"` // empty for all
 	Why     string   `json:"why"`
-	Pods    []string `json:"pods"` // namespace/name
+	Cut     bool     `json:"cut,omitempty"` // the pods have filters, which allow less than their policies do
+	Pods    []string `json:"pods"`          // namespace/name
 }
 
 func (u Unenforced) String() string {
@@ -28,20 +29,23 @@ func (u Unenforced) String() string {
 // maxReasons bounds the annotation. Further pods share one group.
 const maxReasons = 32
 
-// With adds a pod. The result is sorted, so that the same faults cause no write.
-func (u UnenforcedPods) With(pod, network, why string) UnenforcedPods {
+// With adds a pod to the group of a fault. The result is sorted, so that the same faults cause no write.
+func (u UnenforcedPods) With(pod string, fault Unenforced) UnenforcedPods {
 	find := func() (int, bool) {
-		return slices.BinarySearchFunc(u, Unenforced{Network: network, Why: why}, func(a, b Unenforced) int {
+		return slices.BinarySearchFunc(u, fault, func(a, b Unenforced) int {
 			return cmp.Or(cmp.Compare(a.Network, b.Network), cmp.Compare(a.Why, b.Why))
 		})
 	}
 	i, exists := find()
 	if !exists && len(u) >= maxReasons {
-		why = "the pod's PolicyNotEnforced event has the reason"
+		fault.Why = "the pod's PolicyNotEnforced event has the reason"
+		if fault.Cut {
+			fault.Why = "its filter lacks rules; " + fault.Why
+		}
 		i, exists = find()
 	}
 	if !exists {
-		u = slices.Insert(u, i, Unenforced{Network: network, Why: why})
+		u = slices.Insert(u, i, fault)
 	}
 	if at, listed := slices.BinarySearch(u[i].Pods, pod); !listed {
 		u[i].Pods = slices.Insert(u[i].Pods, at, pod)

@@ -27,6 +27,7 @@ type suite struct {
 func suites() []suite {
 	return []suite{
 		{pkg: "internal/host/kernel", old: true},
+		{pkg: "internal/agent/enforce"},
 		{pkg: "internal/dra/provider/sriov"},
 		{pkg: "internal/dra/provider/dummy"},
 		{pkg: "internal/dra/handover"},
