@@ -6,6 +6,7 @@ run:
   timeout: 30m
   allow-serial-runners: true # a second run waits
   modules-download-mode: readonly
+  build-tags: [grpcnotrace, bench]
 
 issues:
   max-issues-per-linter: 0
