@@ -14,6 +14,15 @@ import (
 
 const helpWidth = 80
 
+// addGroup adds commands that the help lists under a heading of their own.
+func addGroup(root *cobra.Command, name string, commands ...*cobra.Command) {
+	root.AddGroup(&cobra.Group{ID: name, Title: name + " Commands:"})
+	for _, cmd := range commands {
+		cmd.GroupID = name
+		root.AddCommand(cmd)
+	}
+}
+
 // writeHelp prints cobra's help page within helpWidth columns.
 func writeHelp(cmd *cobra.Command, _ []string) {
 	w := cmd.OutOrStdout()

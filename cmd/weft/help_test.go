@@ -54,3 +54,12 @@ func TestLintsHelpSaysFaultsLikeItsOutput(t *testing.T) {
 		t.Errorf("want faults and not errors in:\n%s", page)
 	}
 }
+
+func TestRootHelpGroupsItsCommandsAndNamesTheManual(t *testing.T) {
+	page := helpOf(t, "weft")
+	for _, want := range []string{"Cluster Commands:\n  check", "Manifest Commands:\n  lint", "Node Commands:\n  statedb", "docs/README.md"} {
+		if !strings.Contains(page, want) {
+			t.Errorf("want %q in:\n%s", want, page)
+		}
+	}
+}

@@ -127,9 +127,9 @@ func commandSurface(t *testing.T, bin string) (items []string) {
 				matches("flag "+name+" ", `(?m)(?:^ {2,6}(?:-\w, )?|\(al\w+: )(--[a-z-]+)`, flags),
 				matches("flag "+name+" ", `(?m)^  (-\w), `, flags))
 		}
-		_, list, _ := strings.Cut(string(out), "Available Commands:\n")
-		list, _, _ = strings.Cut(list, "\n\n")
-		queue = append(queue, matches(command+" ", `(?m)^  (\S+)`, list)...)
+		for _, list := range matches("", `(?s) Commands:\n(.*?)\n\n`, string(out)) {
+			queue = append(queue, matches(command+" ", `(?m)^  (\S+)`, list)...)
+		}
 	}
 	return items
 }

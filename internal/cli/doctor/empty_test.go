@@ -88,9 +88,14 @@ func TestEmptyDevicePools(t *testing.T) {
 		"another driver's pool": {objects: []string{config("n1", ready), slice("gpu.example.com", "n1", "vfs", "{name: a}")}, warns: true, emptyOnN1: true, off: true},
 		"the driver is off":     {objects: []string{config("n1", "")}, warns: true, emptyOnN1: true, off: true},
 		"turned off later":      {objects: []string{config("n1", ready)}, warns: true, emptyOnN1: true, off: true},
-		"a CRD without status":  {objects: []string{config("n1", ""), slice(own, "n1", device.SlicePool("n1", "vfs"), "")}, warns: true, emptyOnN1: true},
-		"only n2 has the NIC":   {objects: []string{config("n1", ready), config("n2", ready), onN2(agent), slice(own, "n2", device.SlicePool("n2", "vfs"), "{name: a}")}, emptyOnN1: true},
-		"n2 has no agent":       {objects: []string{config("n1", ready), config("n2", ready)}, emptyOnN1: true},
+		"a renamed driver":      {objects: []string{strings.Replace(config("n1", ready), "spec: {", "spec: {driverName: net.example, ", 1), slice("net.example", "n1", "vfs", "{name: a}")}},
+		"only a stale slice has a device": {objects: []string{
+			config("n1", ready), slice(own, "n1", "vfs, generation: 2", ""),
+			strings.Replace(slice(own, "n1", "vfs, generation: 1", "{name: a}"), "name: s}", "name: stale}", 1),
+		}, warns: true, emptyOnN1: true},
+		"a CRD without status": {objects: []string{config("n1", ""), slice(own, "n1", device.SlicePool("n1", "vfs"), "")}, warns: true, emptyOnN1: true},
+		"only n2 has the NIC":  {objects: []string{config("n1", ready), config("n2", ready), onN2(agent), slice(own, "n2", device.SlicePool("n2", "vfs"), "{name: a}")}, emptyOnN1: true},
+		"n2 has no agent":      {objects: []string{config("n1", ready), config("n2", ready)}, emptyOnN1: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			api := doctortest.ServeObjects(t, slices.Concat(base, c.objects)...)

@@ -8,8 +8,12 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/weftnet/weft/internal/cli/doctor/doctortest"
 	"github.com/weftnet/weft/internal/eventually"
@@ -70,5 +74,35 @@ func TestWebhookIsBlamedOnlyAfterAFailedDial(t *testing.T) {
 		if (len(d.Checks) > 0) != c.warns || (len(d.Unseen) > 0) != c.unknown || d.Faulty() {
 			t.Errorf("%+v: got %+v, and not checked: %q", c, d.Checks, d.Unseen)
 		}
+	}
+}
+
+func TestServiceThatNoOperatorServes(t *testing.T) {
+	const (
+		warning = "nothing keeps the endpoints of these Services current: default/db"
+		nad     = `{kind: NetworkAttachmentDefinition, metadata: {name: lan, namespace: default}, spec: {config: '{"cniVersion":"1.0.0","type":"other"}'}}`
+		service = `{kind: Service, spec: {clusterIP: None}, metadata: {name: db, namespace: default,
+			annotations: {k8s.v1.cni.cncf.io/service-network: lan, weftnet.github.io/selector: app=db}}}`
+	)
+	operator := func(flag string) string {
+		return `{kind: Deployment, metadata: {name: weft-operator, namespace: kube-system}, spec: {template: {spec: {containers: [{command: [/weft-operator, ` + flag + `]}]}}}}`
+	}
+	for name, c := range map[string]struct {
+		objects []string
+		warns   bool
+	}{
+		"no operator":      {[]string{service}, true},
+		"Services are off": {[]string{service, operator("--enable-ipam")}, true},
+		"Services are on":  {[]string{service, operator("--enable-services")}, false},
+		"no Service":       {nil, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			objects := append([]string{doctortest.ReadyNode, doctortest.AgentPod("", "", ""), nad}, c.objects...)
+
+			report, err := Cluster(t.Context(), doctortest.ServeObjects(t, objects...))
+
+			require.NoError(t, err)
+			assert.Equal(t, c.warns, strings.Contains(printed(t, report), warning), printed(t, report))
+		})
 	}
 }

@@ -56,16 +56,27 @@ func (r *Report) readPublishedPools(ctx context.Context, api *rest.Client, field
 	type slice struct {
 		Spec struct {
 			Driver, NodeName string
-			Pool             struct{ Name string }
-			Devices          []struct{}
+			Pool             struct {
+				Name       string
+				Generation int64
+			}
+			Devices []struct{}
 		}
 	}
 	published = publishedPools{}
+	newest := map[nodePool]int64{} // the scheduler ignores the slices of older generations
 	err := rest.Visit(ctx, api, rest.Query{Resource: rest.ResourceSlices(), Fields: fields}, func(s slice) {
 		// This reverses device.SlicePool, whose package would link Kubernetes' DRA types into the CLI. Cilium's
 		// driver adds no prefix.
-		pool := strings.TrimPrefix(s.Spec.Pool.Name, s.Spec.NodeName+"/")
-		published[nodePool{s.Spec.Driver, s.Spec.NodeName, pool}] += len(s.Spec.Devices)
+		pool := nodePool{s.Spec.Driver, s.Spec.NodeName, strings.TrimPrefix(s.Spec.Pool.Name, s.Spec.NodeName+"/")}
+
+		switch generation := s.Spec.Pool.Generation; {
+		case generation > newest[pool]:
+			newest[pool] = generation
+			published[pool] = len(s.Spec.Devices)
+		case generation == newest[pool]:
+			published[pool] += len(s.Spec.Devices)
+		}
 	})
 	if err != nil && !cluster.NotServed(err) {
 		r.Skip("whether the network driver's pools have devices: %v", err)

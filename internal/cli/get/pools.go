@@ -155,7 +155,7 @@ func (l *PoolList) rows() [][]string {
 	for _, p := range l.Pools {
 		cells := slices.Repeat([]string{"-"}, 6)
 		if p.Problem == "" {
-			cells = []string{output.Dash(p.Space), p.Range.String(), shortCount(p.Size), strconv.Itoa(p.Used), shortCount(p.Free), p.Usable.String()}
+			cells = []string{output.Dash(p.Space), p.span(), shortCount(p.Size), strconv.Itoa(p.Used), shortCount(p.Free), p.Usable.String()}
 		}
 		rows = append(rows, slices.Concat([]string{p.Namespace, p.Name}, cells, []string{p.Problem}))
 	}
@@ -167,6 +167,14 @@ func (l *PoolList) rows() [][]string {
 		}
 	}
 	return rows
+}
+
+// span returns the first and last address that the pool counts, as ipam.range writes them.
+func (p Pool) span() string {
+	if len(p.Usable) == 0 {
+		return p.Range.String()
+	}
+	return fmt.Sprintf("%s-%s/%d", p.Usable[0].First, p.Usable[len(p.Usable)-1].Last, p.Range.Bits())
 }
 
 // shortCount rounds the sizes that only IPv6 reaches.

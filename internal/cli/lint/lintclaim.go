@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/weftnet/weft/internal/dra/validate"
+	"github.com/weftnet/weft/internal/yamltext"
 )
 
 // claim converts a ResourceClaim, ResourceClaimTemplate or DeviceClass. It ignores fields of the wrong
@@ -67,7 +68,7 @@ func request(n *yaml.Node) validate.Request {
 		Selectors:       deviceSelectors(n),
 		AllocationMode:  textAt(n, "allocationMode"),
 		Count:           count,
-		AdminAccess:     textAt(n, "adminAccess") == "true",
+		AdminAccess:     yamltext.IsTrue(child(n, "adminAccess")),
 	}
 }
 

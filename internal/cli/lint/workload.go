@@ -15,6 +15,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 	dravalidate "github.com/weftnet/weft/internal/dra/validate"
 	"github.com/weftnet/weft/internal/facts"
+	"github.com/weftnet/weft/internal/yamltext"
 )
 
 // workload holds what planning does not read of a pod or workload.
@@ -75,7 +76,7 @@ func templateOf(o manifests.Object) *yaml.Node { return child(o.Node, o.Template
 
 func controllerOf(o manifests.Object) facts.Controller {
 	for _, owner := range listAt(o.Node, "metadata", "ownerReferences") {
-		if textAt(owner, "controller") == "true" {
+		if yamltext.IsTrue(child(owner, "controller")) {
 			return facts.ControllerOf(textAt(owner, "kind"), textAt(owner, "name"), stringMap(child(o.Node, "metadata", "labels")))
 		}
 	}

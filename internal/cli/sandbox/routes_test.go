@@ -23,3 +23,16 @@ func TestDefaultRouteWithAHigherMetricIsShownAsUnused(t *testing.T) {
 	assert.Contains(t, stdout, "default/ranked: IPv4 default route on net1 via 10.9.0.1, unused because")
 	assert.Contains(t, stdout, "default/chosen: IPv4 default route on net1 via 10.9.0.1\n")
 }
+
+func TestLostPacketNamesTheGatewayThatTheSandboxLacks(t *testing.T) {
+	needNamespaces(t, false)
+	const nad = `{apiVersion: k8s.cni.cncf.io/v1, kind: NetworkAttachmentDefinition, metadata: {name: net}, spec: {config: '{"cniVersion": "1.0.0",
+  "type": "macvlan", "master": "eth1", "ipam": {"type": "host-local", "subnet": "192.0.2.0/24", "routes": [{"dst": "192.0.2.0/25", "gw": "192.0.2.254"}]}}'}}
+`
+	dir := manifestDir(t, map[string]string{"nad.yaml": nad, "pods.yaml": podYAML("a", "net") + podYAML("b", "net")})
+
+	stdout, stderr, code := run(t, command(t, false, "sandbox", "run", "-f", dir))
+
+	assert.Equal(t, 1, code, stderr)
+	assert.Contains(t, stdout, "the pod sends it to the gateway 192.0.2.254, and the sandbox has no router")
+}

@@ -59,6 +59,13 @@ func TestRefusalNamesNoSandboxWhoseEndWouldNotHelp(t *testing.T) {
 			sc.add(sc.a, sc.replica("db-0"), sticky(one))
 			return sc.wantAddError(ErrFull, sc.a, pod, one)
 		},
+		"a migration's target holds the address too": func(sc scene, _ Reference) *sandbox {
+			r := withClaim(one, "vm")
+			sc.newClaim("vm")
+			sc.add(sc.a, sc.launcher("vmi"), r)
+			sc.add(sc.b, sc.launcher("vmi"), r)
+			return sc.wantAddError(ErrInUse, sc.a, sc.launcher("restarted"), r)
+		},
 		"it has an address of another range": func(sc scene, pod Reference) *sandbox {
 			sc.add(sc.a, pod, request("10.200.0.1-10.200.0.1/24"))
 			sc.add(sc.b, sc.barePod(), one)

@@ -36,7 +36,7 @@ func TestIPAM(t *testing.T) {
 // dualStack returns one of the guide's pods.
 func (r *ipamRig) dualStack() *corev1.Pod {
 	outputs := r.follow(manual.Section(r.t, "guides/ipam.md", "Create a network"))
-	if pools := outputs["weft get pools"]; !regexp.MustCompile(`192\.168\.50\.0/24 .*239 +4 +235`).MatchString(pools) {
+	if pools := outputs["weft get pools"]; !regexp.MustCompile(`-192\.168\.50\.254/24 .*239 +4 +235`).MatchString(pools) {
 		r.t.Errorf("want 4 of 239 addresses used:\n%s", pools)
 	}
 	names := strings.Fields(r.kubectl("get", "pods", "--selector=app=web", "--output=jsonpath={.items[*].metadata.name}"))

@@ -52,7 +52,7 @@ func TestIPAMZones(t *testing.T) {
 			t.Errorf("pod %s has the routes\n%s%v; want zone a's own route: %t", pod.Name, routes, err, want)
 		}
 	}
-	if pools := r.command("weft get pools"); !strings.Contains(strings.Join(strings.Fields(pools), " "), "10.2.0.0/24 topology.kubernetes.io/zone=b 253 1 252") {
+	if pools := r.command("weft get pools"); !strings.Contains(strings.Join(strings.Fields(pools), " "), "-10.2.0.254/24 topology.kubernetes.io/zone=b 253 1 252") {
 		t.Error("want a pool of zone b with one address in use")
 	}
 
