@@ -259,11 +259,12 @@ func (r *diagnosisRig) faultyNode() {
 	r.script(1, "ip link set data up")
 	r.says("tenant", 0, check("lan"), "works between these 2 nodes")
 
-	// A host on the LAN has the range's first address and, later, that of the gateway.
+	// A host on the LAN has the range's first address and, later, that of the gateway. With the default check,
+	// no pod would get that first address.
 	r.script(1, "ip link add lanhost link data up type macvlan mode bridge; ip address add 10.74.0.100/24 dev lanhost")
 	r.t.Cleanup(func() { r.script(1, "ip link delete lanhost") })
 	const routed = `{"cniVersion":"1.0.0","type":"macvlan","master":"data","mode":"bridge","ipam":{"type":"weft-ipam","range":"10.74.0.100-10.74.0.101/24",` +
-		`"gateway":"10.74.0.1","routes":[{"dst":"172.20.0.0/16"}]}}`
+		`"probe":false,"gateway":"10.74.0.1","routes":[{"dst":"172.20.0.0/16"}]}}`
 	r.nad("routed", routed)
 	r.step("%s", r.says("tenant", 1, check("routed"), "10.74.0.100 is already used by the host with MAC", "the gateway 10.74.0.1 does not answer"))
 	r.script(1, "ip address flush dev lanhost; ip address add 10.74.0.1/24 dev lanhost")

@@ -99,6 +99,9 @@ spec:
 	r.ping(r.get("dns-0"), chosen)
 
 	r.kubectl("delete", "statefulset/dns", "--cascade=foreground")
+	r.awaitHolders(append(chosen, picked...), noHolder) // chosen addresses outlive the StatefulSet
+
+	r.kubectl("delete", "ipamclaim/dns-0.net1", "ipamclaim/dns-1.net1")
 	r.awaitHolders(append(chosen, picked...), noLease)
 }
 
