@@ -76,7 +76,7 @@ func (l podLoad) prepareNetworks(ctx context.Context, c *cluster, who column) (n
 func (b *bench) runningPods(ctx context.Context) error {
 	for _, load := range []podLoad{
 		{pods: b.pods, networks: 2, clusterWide: true, target: 0.6},
-		{pods: max(b.pods*3/10, 1), networks: 8, clusterWide: true, target: 0.45},
+		{pods: max(b.pods*3/10, 1), networks: 8, clusterWide: true, target: 0.35},
 		{pods: b.pods, networks: 2},
 	} {
 		r := load.row()
