@@ -131,3 +131,22 @@ func TestForcedRenewalKeepsBothReplicasTrusted(t *testing.T) {
 		})
 	}
 }
+
+func TestReplicaThatDoesNotLeadOnlyFillsAnEmptyBundle(t *testing.T) {
+	other := made(t, time.Now(), time.Hour).cert
+	for name, before := range map[string][]byte{"empty": nil, "set": other} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				first := &certificateAPI{}
+				first.startReplica(t, true)
+				first.mu.Lock()
+				api := &certificateAPI{secret: first.secret, roots: before}
+				first.mu.Unlock()
+
+				served := api.startReplica(t, false)
+
+				assert.Equal(t, before == nil, api.verify(served()) == nil, "the API server trusts the replica")
+			})
+		})
+	}
+}
