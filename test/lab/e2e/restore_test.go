@@ -26,6 +26,7 @@ import (
 func TestRestore(t *testing.T) {
 	needs(t, twoNodes)
 	r := &restoreRig{&zoneRig{newIPAMRig(t)}}
+	r.reachWebhooks()
 	r.helm("upgrade", "--reset-then-reuse-values", withPolicies, "--set=ipam.enabled=true,services.enabled=true,placement.enabled=true,operator.webhook.enabled=true")
 	// A leader exits during a long outage, which would hide a cache that does not recover.
 	r.kubectl("patch", "deployment/weft-operator", "--namespace="+agentNamespace, "--type=json", `--patch=[
@@ -60,24 +61,8 @@ func (r *restoreRig) avoidsNodes() {
 	r.remove("on-lan", "apart")
 }
 
-// routeWebhook lets the API server reach the operator's Service without kube-proxy.
-func (r *restoreRig) routeWebhook() {
-	service := r.kubectl("get", "service/weft-operator", "--namespace="+agentNamespace, "--output=jsonpath={.spec.clusterIP}")
-	pod, node, _ := strings.Cut(r.kubectl("get", "pods", "--namespace="+agentNamespace, "--selector=app.kubernetes.io/component=operator",
-		"--output=jsonpath={.items[0].status.podIP} {.items[0].status.hostIP}"), " ")
-	apply := func(route, nft string) {
-		script := fmt.Sprintf("set -e; for to in %s %s; do ip route %s $to via %s; done; nft '%s'", service, pod, route, node, nft)
-		if err := r.cp.Script(r.ctx(), script); err != nil {
-			r.t.Fatal(err)
-		}
-	}
-	apply("add", "table ip webhook { chain out { type nat hook output priority -100; ip daddr "+service+" tcp dport 443 dnat to "+pod+":9443; }; }")
-	r.t.Cleanup(func() { apply("delete", "delete table ip webhook") })
-}
-
 func (r *restoreRig) placesByZone() {
 	r.step("only the second node has a range")
-	r.routeWebhook()
 	r.setZone(1, "b")
 	r.macvlan("zoned", "data", `"ranges":[[{"nodes":{"topology.kubernetes.io/zone":"b"},"use":{"subnet":"10.2.0.0/24"}}]]`)
 	pod := r.podSpec("zoned", "zoned", func(p *corev1.Pod) { p.Spec.NodeName = "" })
