@@ -44,10 +44,17 @@ func TestReleaseRemovesOnlyTheSettingsThatAPluginMayHaveLeft(t *testing.T) {
 		use  func(*testing.T, driverNode)
 		kept bool
 	}{
-		"no NAD":             {func(*testing.T, driverNode) {}, true},
-		"a NAD without a VF": {func(t *testing.T, n driverNode) { request(t, n, plain) }, true},
-		"a NAD with a VF":    {func(t *testing.T, n driverNode) { request(t, n, forDevices) }, false},
+		"no NAD": {func(*testing.T, driverNode) {}, true},
+		"a NAD without a VF": {func(t *testing.T, n driverNode) {
+			t.Helper()
+			request(t, n, plain)
+		}, true},
+		"a NAD with a VF": {func(t *testing.T, n driverNode) {
+			t.Helper()
+			request(t, n, forDevices)
+		}, false},
 		"the pod's owner has removed the request": {func(t *testing.T, n driverNode) {
+			t.Helper()
 			source := n.agent.driver.Source(t.Context(), n.agent.source)
 			_, _ = source.Devices(t.Context(), &plan.Pod{Namespace: "default", Name: "web", UID: "u1"}) // the ADD may fail
 		}, false},

@@ -27,7 +27,7 @@ func NewCgroup(tb testing.TB) Cgroup {
 		root, peakFile = "/sys/fs/cgroup", "memory.peak"
 	}
 
-	dir, err := os.MkdirTemp(root, "weft-benchmark-")
+	dir, err := os.MkdirTemp(root, "weft-benchmark-") //nolint:usetesting // a cgroup is a directory in this file system
 	if err != nil {
 		tb.Skipf("needs a cgroup of its own: %v", err)
 	}
