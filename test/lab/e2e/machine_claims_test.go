@@ -12,9 +12,8 @@ import (
 	"strings"
 	"testing"
 
-	corev1 "k8s.io/api/core/v1"
-
 	"github.com/stretchr/testify/assert"
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/test/binaries"
