@@ -31,8 +31,9 @@ func TestFiltersWithCgroupV2(t *testing.T) {
 	needs(t, vmNode)
 	r := newRig(t)
 	r.installChart(withPolicies, "--set=operator.enabled=false")
-	vm := r.startMachine(exampleNode)
+	vm := r.withMachine(r.cp.StartMachine(t.Context(), exampleNode, "nf_tables", "nft_ct"))
 	has(t, vm.on("cat /sys/fs/cgroup/cgroup.controllers"), "memory")
+	r.wait("the VM's agent", r.rolledOut)
 
 	r.filterWithinTheLimit(exampleNode, 6, 5000)
 }

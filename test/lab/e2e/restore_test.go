@@ -124,6 +124,7 @@ func (r *restoreRig) restoresWithoutStatus() {
 	r.kubectl("annotate", "ipamclaim", backup.Name, "--overwrite", "weftnet.github.io/ips=10.50.0.0")
 	r.awaitMessage("10.50.0.0 is excluded")
 	r.kubectl("delete", "statefulset/db", "--cascade=foreground")
+	r.kubectl("delete", "ipamclaim", backup.Name) // the edit has made it outlive its StatefulSet
 	r.awaitHolders(ips, noLease)
 }
 

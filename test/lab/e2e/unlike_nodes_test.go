@@ -100,6 +100,7 @@ func TestUnlikeNodes(t *testing.T) {
 	}
 
 	r.step("explain names a pod that was admitted while no operator ran")
+	r.helm("upgrade", "--reset-then-reuse-values", "--set=placement.failurePolicy=Ignore")
 	operator := func(args ...string) {
 		t.Helper()
 		if _, err := r.cp.Kubectl(t.Context(), "", append(args, "--namespace="+agentNamespace)...); err != nil {
