@@ -44,7 +44,8 @@ func (cp *ControlPlane) RestoreEtcd(ctx context.Context) error {
 		return err
 	}
 
-	for _, step := range []func(context.Context) error{cp.startEtcd, cp.startAPI, cp.startControllers} {
+	restartAPI := func(ctx context.Context) error { return errors.Join(cp.Start(APIServer), cp.Ready(ctx)) } // with the flags of SetFlag
+	for _, step := range []func(context.Context) error{cp.startEtcd, restartAPI, cp.startControllers} {
 		if err := step(ctx); err != nil {
 			return err
 		}

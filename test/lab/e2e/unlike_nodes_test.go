@@ -36,6 +36,12 @@ func TestUnlikeNodes(t *testing.T) {
 	unbound := func(p *corev1.Pod) { p.Spec.NodeName = "" }
 	onSecond := func(p *corev1.Pod) { p.Spec.NodeSelector = map[string]string{corev1.LabelHostname: nodes[1].Name} }
 	r.follow(manual.Section(t, "guides/placement.md", "Schedule pods where their networks are"))
+	r.wait("the operator without placement to stop", func() error {
+		if stopping := r.kubectl("get", "pods", "--namespace="+agentNamespace, operatorSelector, "--output=jsonpath={..deletionTimestamp}"); stopping != "" {
+			return fmt.Errorf("a replica stops at %s", stopping)
+		}
+		return nil
+	})
 	r.follow(manual.Section(t, "guides/placement.md", "Choose the host link per node"))
 	_, workloads, _ := strings.Cut(manual.Code(t, "guides/services.md", "kind: StatefulSet"), "---\n")
 	r.pullBusybox()
