@@ -6,6 +6,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -63,11 +64,13 @@ func (s samples) rounds(times func(cycles) []time.Duration) rounds {
 // rows returns the medians of ADD and DEL, and then their 99th percentiles. The limits are for the medians' ratios.
 func (s samples) rows(work string, addLimit, delLimit float64) []row {
 	p99 := fmt.Sprintf(", p99 of %d calls", len(s[weft].add.calls))
+	others := maps.Clone(s)
+	delete(others, previous) // a few calls decide a p99, so it cannot show a difference of 5%
 	return []row{
 		s.row(work+": ADD", cycles.medianAdd).ratioLimit(addLimit).charted(),
 		s.row(work+": DEL", cycles.medianDel).ratioLimit(delLimit).charted(),
-		s.row(work+": ADD"+p99, func(c cycles) float64 { return quantile(c.add.calls, 0.99) }),
-		s.row(work+": DEL"+p99, func(c cycles) float64 { return quantile(c.del.calls, 0.99) }),
+		others.row(work+": ADD"+p99, func(c cycles) float64 { return quantile(c.add.calls, 0.99) }),
+		others.row(work+": DEL"+p99, func(c cycles) float64 { return quantile(c.del.calls, 0.99) }),
 	}
 }
 
@@ -111,6 +114,7 @@ func (b *bench) single(ctx context.Context) error {
 		}
 		b.add(s.rows("1 pod, 8 networks", 1, 0.6)...)
 		s[weft] = s[concurrent]
+		delete(s, previous)
 		b.add(s.row("1 pod, 8 networks, `concurrentPlugins`: ADD + DEL",
 			func(c cycles) float64 { return c.medianAdd() + c.medianDel() }).ratioLimit(0.5))
 		return nil

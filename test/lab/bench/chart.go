@@ -6,7 +6,6 @@ package main
 import (
 	"fmt"
 	"html"
-	"slices"
 	"strings"
 )
 
@@ -16,7 +15,7 @@ func chart(rows []row) string {
 		margin, width, height = 16, 420, 106 // of one bar chart
 		label, longest, step  = 90, 190, 17  // of its bars
 	)
-	rows = slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return !r.Chart })
+	rows = where(rows, func(r row) bool { return r.Chart })
 
 	var b strings.Builder
 	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" font-family="sans-serif" font-size="12">

@@ -41,6 +41,7 @@ type contender struct {
 func contenders() []contender {
 	return []contender{
 		weftWith(weft, "{}"),
+		weftWith(previous, "{}"),
 		{thick, multusConf, (*node).installThick},
 		{thin, multusConf, (*node).installThin},
 		{alone, primaryConf, nil},
@@ -68,6 +69,10 @@ func agentContainer() (*corev1.Container, error) {
 func (n *node) installWeft(ctx context.Context, config string) error {
 	const agent, file = daemonDir + "weft-agent", "/lab/etc/agent.yaml"
 	built := n.cluster.bench.weft
+	if n.column == previous {
+		built = n.cluster.bench.previous.Set
+	}
+
 	container, err := agentContainer()
 	if err := errors.Join(err, n.write(file, config), n.mountAccount(ctx, "weft-agent"),
 		n.copyBinary(built.Path("weft-agent"), agent), n.copyBinary(built.Path("weft-cni"), daemonDir+"weft-cni")); err != nil {

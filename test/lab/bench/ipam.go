@@ -25,7 +25,7 @@ const (
 
 // ipamType returns a contender's IPAM plugin, which is also the name of its NAD.
 func ipamType(who column) string {
-	if who == weft {
+	if who.isWeft() {
 		return "weft-ipam"
 	}
 	return string(who)
@@ -52,10 +52,15 @@ func (c *cluster) startAllocators(ctx context.Context, plugins ...column) ([]*no
 		if who == static {
 			keys = staticAddress
 		}
-		if err := c.addNetwork(ctx, ipamType(who), addressOnly(ipamType(who), ipamType(who), keys)); err != nil {
+		all = append(all, contender{who, lab.WeftConf, (*node).installAllocator})
+
+		plugin := ipamType(who)
+		if _, exists := c.networks[plugin]; exists {
+			continue
+		}
+		if err := c.addNetwork(ctx, plugin, addressOnly(plugin, plugin, keys)); err != nil {
 			return nil, err
 		}
-		all = append(all, contender{who, lab.WeftConf, (*node).installAllocator})
 	}
 	return c.startNodes(ctx, all...)
 }
@@ -67,14 +72,14 @@ func (n *node) installAllocator(ctx context.Context) error {
 		}
 	}
 	return errors.Join(n.write(primaryConf, addressOnly("primary", "static", staticAddress)),
-		n.installWeft(ctx, fmt.Sprintf("ipam: {enabled: %t}", n.column == weft)))
+		n.installWeft(ctx, fmt.Sprintf("ipam: {enabled: %t}", n.column.isWeft())))
 }
 
 // allocation compares weft-ipam with whereabouts, and with a baseline of static addresses.
 func (b *bench) allocation(ctx context.Context) error {
 	return b.withCluster(ctx, false, func(c *cluster) error {
 		// whereabouts is last, because its unfinished calls continue after the time limit.
-		nodes, err := c.startAllocators(ctx, static, weft, whereabouts)
+		nodes, err := c.startAllocators(ctx, static, weft, previous, whereabouts)
 		if err != nil {
 			return err
 		}
@@ -155,8 +160,9 @@ func (b *bench) rates(ctx context.Context, nodes []*node, create func(context.Co
 	rate := newRow(work+"addresses per second", "").higherIsBetter()
 	requests := newRow(work+"API requests per address", "")
 	all := map[column][]float64{}
-	// Only the baseline and Weft are close enough to need several runs.
-	for _, n := range append(slices.Repeat(nodes[:2], repeats), nodes[2]) {
+	// Only whereabouts, which is last, is far enough from the others that one run suffices.
+	last := len(nodes) - 1
+	for _, n := range append(slices.Repeat(nodes[:last], repeats), nodes[last]) {
 		attach := n.attach
 		if n.column == static {
 			attach = func(ctx context.Context, p pod) error { return errors.Join(n.attach(ctx, p), create(ctx)) }

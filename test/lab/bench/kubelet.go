@@ -42,6 +42,7 @@ func (l podLoad) contenders() []contender {
 	if l.clusterWide {
 		return []contender{
 			{weft, lab.WeftConf, (*node).installWeftWithIPAM},
+			{previous, lab.WeftConf, (*node).installWeftWithIPAM},
 			{thick, multusConf, (*node).installThickWithWhereabouts},
 		}
 	}
@@ -57,7 +58,7 @@ func (l podLoad) prepareNetworks(ctx context.Context, c *cluster, who column) (n
 	}
 
 	plugin := ipamType(whereabouts)
-	if who == weft {
+	if who.isWeft() {
 		plugin = ipamType(weft)
 	}
 

@@ -1,7 +1,7 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Command bench compares Weft with Multus and whereabouts on a real API server, and writes
+// Command bench compares Weft with Multus, whereabouts and its previous release on a real API server, and writes
 // docs/development/performance.md, which also describes the method.
 //
 // The results depend on the host, so CI does not run it. Use "make bench" as root.
@@ -119,6 +119,7 @@ type bench struct {
 	options
 	builder      build.Builder
 	weft, multus build.Set
+	previous     build.Release
 	version      string           // of Weft
 	controlPlane string           // its versions
 	dir          string           // on a real disk
@@ -163,6 +164,9 @@ func (b *bench) build(ctx context.Context) (err error) {
 			return err
 		}
 		b.weft.Dir = filepath.Dir(path)
+	}
+	if b.previous, err = b.builder.Release(ctx, build.PreviousRelease); err != nil {
+		return err
 	}
 	if b.controlPlane, err = describeControlPlane(ctx, b.builder, lab.OptionsFromEnv().Kubernetes); err != nil {
 		return err
@@ -241,7 +245,7 @@ func (b *bench) measurePart(ctx context.Context, p part) error {
 	ctx, cancel := context.WithTimeout(ctx, b.timeout)
 	defer cancel()
 	err := p.measure(b, ctx)
-	fmt.Printf("%s%sbench: %s took %.0f s\n", table(b.rows), cpuTable(b.cpu), p.name, time.Since(start).Seconds())
+	fmt.Printf("%s%s%sbench: %s took %.0f s\n", table(b.rows), releaseTable(b.rows), cpuTable(b.cpu), p.name, time.Since(start).Seconds())
 	if err != nil && ctx.Err() != nil {
 		return fmt.Errorf("exceeded -timeout %v: %w", b.timeout, err)
 	}

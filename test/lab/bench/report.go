@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"text/template"
 )
@@ -55,9 +54,9 @@ func (r *report) save(dir string) error {
 	}
 
 	var fields struct {
-		Host, Version, Summary, Table, CPU string
-		Load                               float64
-		Missed                             []string
+		Host, Version, Summary, Table, Release, CPU string
+		Load                                        float64
+		Missed                                      []string
 	}
 	var rows []row
 	for _, p := range parts() {
@@ -68,12 +67,10 @@ func (r *report) save(dir string) error {
 
 	fields.Host = r.Host
 	fields.Version = r.Version
-	where := func(keep func(row) bool) []row {
-		return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return !keep(r) })
-	}
-	fields.Summary = markdown(where(func(r row) bool { return r.Chart }), figureFields()...)
-	fields.Table = markdown(where(func(r row) bool { return !r.Chart }), figureFields()...)
-	for _, r := range where(row.missed) {
+	fields.Summary = markdown(where(rows, func(r row) bool { return r.Chart }), figureFields()...)
+	fields.Table = markdown(where(rows, func(r row) bool { return !r.Chart }), figureFields()...)
+	fields.Release = releaseTable(rows)
+	for _, r := range where(rows, row.missed) {
 		fields.Missed = append(fields.Missed, fmt.Sprintf("%s (target: %s)", r.Name, r.missedTarget()))
 	}
 	fields.CPU = cpuTable(r.Parts["burst"].CPU)

@@ -113,7 +113,7 @@ func (b *bench) manyNADs(ctx context.Context) error {
 		return err
 	}
 	return b.withCluster(ctx, false, func(c *cluster) error {
-		nodes, err := c.startNodes(ctx, contenders()[:2]...)
+		nodes, err := c.startNodes(ctx, contenders()[:3]...) // those with a daemon
 		if err != nil {
 			return err
 		}

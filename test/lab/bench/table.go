@@ -5,6 +5,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -18,6 +19,9 @@ const (
 	thin        column = "Thin Multus"
 	whereabouts column = "whereabouts"
 	alone       column = "Plugins alone"
+
+	// previous has a table of its own.
+	previous column = "Previous release"
 
 	// These are measured, but have no column in the table.
 	concurrent column = "Weft with concurrentPlugins"
@@ -42,6 +46,11 @@ func newRow(name, unit string) row { return row{Name: name, Unit: unit, Values: 
 
 func weftRow(name, unit string, value float64) row {
 	return row{Name: name, Unit: unit, Values: map[column]float64{weft: value}}
+}
+
+// where returns the rows that keep accepts.
+func where(rows []row, keep func(row) bool) []row {
+	return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return !keep(r) })
 }
 
 func (r row) limit(value float64) row      { r.Limit = &value; return r }
@@ -72,14 +81,16 @@ func (r row) losesTo(who column) bool {
 	return differs && r.worse(r.Values[weft], value)
 }
 
-// noise is the largest ratio to thick Multus that does not count as a loss. It applies to every row.
+// noise is the largest ratio to thick Multus or the previous release that does not count as a loss. It applies to every row.
 const noise = 1.05
 
-// missed reports whether the row loses to thick Multus, or has a target that was not met or not measured.
-func (r row) missed() bool {
+// missed reports whether the row loses to thick Multus or the previous release, or has a target that was not met or not measured.
+func (r row) missed() bool { return r.trailsMultus() || r.regressed() || r.missesLimit() }
+
+func (r row) trailsMultus() bool {
 	ratio, known := r.ratio() // unknown if thick Multus' value is 0
 	withinNoise := known && ratio <= noise
-	return r.losesTo(thick) && !withinNoise || r.missesLimit()
+	return r.losesTo(thick) && !withinNoise
 }
 
 func (r row) missesLimit() bool {
@@ -143,9 +154,13 @@ type field struct {
 
 func figureFields() (all []field) {
 	for _, who := range columns() {
-		all = append(all, field{string(who), "--:", func(r row) string { return r.valueText(who) }})
+		all = append(all, valueField(who))
 	}
 	return append(all, field{"Ratio", "--:", row.ratioText}, field{"Target", "---", row.target})
+}
+
+func valueField(who column) field {
+	return field{string(who), "--:", func(r row) string { return r.valueText(who) }}
 }
 
 func (r row) valueText(who column) string {
@@ -189,8 +204,11 @@ func markdown(rows []row, fields ...field) string {
 
 // missedTarget returns the target that a missed row does not meet.
 func (r row) missedTarget() string {
-	if r.missesLimit() {
+	switch {
+	case r.missesLimit():
 		return r.target()
+	case r.trailsMultus():
+		return r.ratioLimit(noise).target()
 	}
-	return r.ratioLimit(noise).target()
+	return fmt.Sprintf("at most %.0f%% worse than the previous release", (noise-1)*100)
 }

@@ -11,6 +11,9 @@ import (
 	"path/filepath"
 )
 
+// PreviousRelease is the commit of the newest release. Upgrade tests start from it, and make bench compares with it.
+const PreviousRelease = "32d779cfdd7a69329cf9ba67cf22cfade2448fc4"
+
 // Release is an earlier version of Weft.
 type Release struct {
 	Set
@@ -43,7 +46,7 @@ func (b Builder) Release(ctx context.Context, commit string) (Release, error) {
 
 	fmt.Fprintf(b.Progress, "lab: building Weft %.7s (once)\n", commit)
 	built := Set{Dir: filepath.Join(source, "bin")}
-	commands := job{flags: []string{"-ldflags=-s -w"}}
+	commands := job{flags: weftFlags()}
 	pack := []string{"run", "-mod=readonly", "-buildvcs=false", "-trimpath", "./build/image", "-o", r.Image, "-name", "localhost/weft/weft:" + commit}
 	for _, name := range []string{"weft-agent", "weft-cni", "weft", "weft-operator"} {
 		commands.targets, pack = append(commands.targets, "./cmd/"+name), append(pack, built.Path(name))

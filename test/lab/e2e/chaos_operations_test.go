@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/lab/build"
 	"github.com/weftnet/weft/test/lab/audit"
 )
 
@@ -195,7 +196,7 @@ func (c *chaos) meanwhile(what string, f func() error) {
 func (c *chaos) upgrade() {
 	c.applyChartCRDs(c.currentChart())
 	c.change()
-	c.note("upgrade from %.7s", previousRelease)
+	c.note("upgrade from %.7s", build.PreviousRelease)
 	args := []string{"upgrade", "weft", c.currentChart(), "--reset-then-reuse-values", "--set=image.tag=dev", withPolicies}
 	c.meanwhile("the upgrade", func() error { return c.helmAndWait(args...) })
 	c.wait("the agents", c.rolledOut)

@@ -18,6 +18,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/test/lab/build"
 )
 
 // vendorPlugin takes an address for each sandbox. While /tmp/down-NAME exists, it then runs %s, also instead of a DEL.
@@ -238,7 +239,7 @@ func (r *rig) awaitNewSandbox(name, former string) (namespace string) {
 func TestCleanupOfARebuiltRecordByThePreviousRelease(t *testing.T) {
 	needs(t, muchTime)
 	r := newRig(t).onOwnNode()
-	old, err := r.builder().Release(t.Context(), previousRelease)
+	old, err := r.builder().Release(t.Context(), build.PreviousRelease)
 	require.NoError(t, err)
 	r.nad("data", dataConfig)
 	r.create("damaged", "data")

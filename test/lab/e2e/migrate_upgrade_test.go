@@ -6,6 +6,7 @@ package e2e_test
 import (
 	"strings"
 
+	"github.com/weftnet/weft/test/lab/build"
 	"github.com/weftnet/weft/test/manual"
 )
 
@@ -13,7 +14,7 @@ import (
 // reported, and that the remedy works.
 func (r *guideRig) upgradeAfterMigration() {
 	const repository = "localhost/weft/weft"
-	old, err := r.builder().Release(r.t.Context(), previousRelease)
+	old, err := r.builder().Release(r.t.Context(), build.PreviousRelease)
 	if err == nil {
 		err = r.cp.LoadImage(r.t.Context(), old.Image)
 	}

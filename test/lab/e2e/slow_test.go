@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/lab/build"
 	"github.com/weftnet/weft/test/manual"
 )
 
@@ -57,7 +58,7 @@ func TestSlowADDMeetsKubeletsLimit(t *testing.T) {
 func TestSlowCleanupSurvivesChanges(t *testing.T) {
 	needs(t, muchTime)
 	r := newSlowRig(t, 0, 50*time.Second)
-	old, err := r.builder().Release(t.Context(), previousRelease)
+	old, err := r.builder().Release(t.Context(), build.PreviousRelease)
 	r.must(err)
 	r.installRelease(old, "--set=operator.enabled=false")
 	r.nad("slow", slowNetwork)

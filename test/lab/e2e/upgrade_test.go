@@ -22,9 +22,6 @@ import (
 	"github.com/weftnet/weft/test/lab/build"
 )
 
-// previousRelease is the commit of the newest release. TestUpgrade and TestChaos start from it.
-const previousRelease = "32d779cfdd7a69329cf9ba67cf22cfade2448fc4"
-
 const upgradePools = `
 apiVersion: cilium.io/v2alpha1
 kind: CiliumNetworkDriverClusterConfig
@@ -52,7 +49,7 @@ type upgradeRig struct {
 // Both times, pods start and stop throughout, and each version cleans up after the other's pods.
 func TestUpgrade(t *testing.T) {
 	needs(t, vmNode)
-	old, err := build.Builder{Root: lab.Cluster(t).Root(), Progress: t.Output()}.Release(t.Context(), previousRelease)
+	old, err := build.Builder{Root: lab.Cluster(t).Root(), Progress: t.Output()}.Release(t.Context(), build.PreviousRelease)
 	if err != nil {
 		t.Fatal(err)
 	}
