@@ -17,8 +17,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/weftnet/weft/test/lab"
-	"github.com/weftnet/weft/test/lab/build"
 	"github.com/weftnet/weft/test/lab/audit"
+	"github.com/weftnet/weft/test/lab/build"
 )
 
 // chaosOperation is a kind of operation.
