@@ -42,6 +42,7 @@ func TestTableShowsLossesAndMissedTargets(t *testing.T) {
 		"| 8 | 10 |  |  | 1 | 0.80 | ratio ≤ 0.8 | met |":           row{Values: values{weft: 8, thick: 10, alone: 1}}.ratioLimit(0.8),
 		"| 0.90 | ratio ≤ 0.8 | **missed**, **Thin Multus wins** |": row{Values: values{weft: 9, thick: 10, thin: 8}}.ratioLimit(0.8),
 		"| 1.20 |  | **missed**, **Thick Multus wins** |":           {Values: values{weft: 12, thick: 10}},
+		"| 0.50 |  | **missed**, **Previous release wins** |":       {Values: values{weft: 12, thick: 24, previous: 10}},
 		"| 1.04 |  | **Thick Multus wins** |":                       {Values: values{weft: 104, thick: 100}},
 		"| 1.00 |  |  |":                                            {Values: values{weft: 60.71, thick: 60.7}},
 		"| 9.00 | ratio ≥ 10 | **missed** |":                        row{Values: values{weft: 9, whereabouts: 1}}.higherIsBetter().ratioLimit(10),

@@ -124,7 +124,7 @@ func (r row) result() string {
 	} else if r.Limit != nil {
 		notes = append(notes, "met")
 	}
-	for _, who := range []column{thick, thin, whereabouts} {
+	for _, who := range []column{thick, thin, whereabouts, previous} {
 		if r.losesTo(who) {
 			notes = append(notes, "**"+string(who)+" wins**")
 		}
