@@ -40,7 +40,7 @@ func TestRowWithRoundsComparesWithinEachRound(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newRow("start", "s").withRounds(rounds{weft: c.weft, thick: c.thick})
 
-			assert.Equal(t, c.wantRatio, r.ratioText(), "ratio")
+			assert.Equal(t, c.wantRatio, r.ratioText(r.rival()), "ratio")
 			assert.Equal(t, c.wantResult, r.result(), "result")
 		})
 	}

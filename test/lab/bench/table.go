@@ -58,13 +58,24 @@ func (r row) ratioLimit(value float64) row { r.OfRatio = true; return r.limit(va
 func (r row) higherIsBetter() row          { r.Higher = true; return r }
 func (r row) charted() row                 { r.Chart = true; return r }
 
-// ratio divides Weft's value by that of thick Multus or whereabouts. No row has both.
-func (r row) ratio() (float64, bool) {
-	if paired, measured := r.Rounds.ratioTo(thick); measured {
+// rival returns thick Multus or whereabouts. No row has both.
+func (r row) rival() column {
+	if _, measured := r.Values[whereabouts]; measured {
+		return whereabouts
+	}
+	return thick
+}
+
+// ratio divides Weft's value by that of its rival.
+func (r row) ratio() (float64, bool) { return r.ratioTo(r.rival()) }
+
+// ratioTo divides Weft's value by that of another contender.
+func (r row) ratioTo(who column) (float64, bool) {
+	if paired, measured := r.Rounds.ratioTo(who); measured {
 		return paired.median, true
 	}
 
-	other := max(r.Values[thick], r.Values[whereabouts])
+	other := r.Values[who]
 	return r.Values[weft] / other, other > 0
 }
 
@@ -156,7 +167,9 @@ func figureFields() (all []field) {
 	for _, who := range columns() {
 		all = append(all, valueField(who))
 	}
-	return append(all, field{"Ratio", "--:", row.ratioText}, field{"Target", "---", row.target})
+
+	ratio := field{"Ratio", "--:", func(r row) string { return r.ratioText(r.rival()) }}
+	return append(all, ratio, field{"Target", "---", row.target})
 }
 
 func valueField(who column) field {
@@ -170,11 +183,11 @@ func (r row) valueText(who column) string {
 	return ""
 }
 
-func (r row) ratioText() string {
-	if paired, measured := r.Rounds.ratioTo(thick); measured {
+func (r row) ratioText(who column) string {
+	if paired, measured := r.Rounds.ratioTo(who); measured {
 		return paired.String()
 	}
-	if ratio, ok := r.ratio(); ok {
+	if ratio, ok := r.ratioTo(who); ok {
 		return fmt.Sprintf("%.2f", ratio)
 	}
 	return ""
