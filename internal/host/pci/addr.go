@@ -5,21 +5,21 @@ package pci
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
-	"sync"
 )
 
 // Addr is the address of a PCI function, as sysfs writes it: "0000:03:00.1".
 type Addr string
 
-var addrPattern = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^[0-9a-f]{4,8}:[0-9a-f]{2}:[01][0-9a-f]\.[0-7]$`)
-})
+const lastDevice = 0x1f // of a bus
 
 // ParseAddr validates a lower-case domain:bus:device.function address, as used in sysfs.
 func ParseAddr(s string) (Addr, error) {
-	if !addrPattern().MatchString(s) {
+	var domain, bus, device, function uint32
+	_, err := fmt.Sscanf(s, "%x:%2x:%2x.%1o", &domain, &bus, &device, &function)
+	asInSysfs := s == fmt.Sprintf("%04x:%02x:%02x.%o", domain, bus, device, function)
+
+	if err != nil || !asInSysfs || device > lastDevice {
 		return "", fmt.Errorf("%q is not a PCI address such as 0000:03:00.1", s)
 	}
 	return Addr(s), nil
