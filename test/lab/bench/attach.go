@@ -107,7 +107,7 @@ func (b *bench) single(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		s, err = interleave(append(nodes, optedIn...), min(b.warmup, 1), max(b.runs/2, 1),
+		s, err = interleave(append(nodes, optedIn...), min(b.warmup, 1), b.runs,
 			func(n *node) (cycles, error) { return n.cycle(ctx, 1, macvlans(8)) })
 		if err != nil {
 			return err

@@ -87,7 +87,7 @@ func (b *bench) allocation(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		s, err := interleave(nodes, b.warmup, max(b.runs/2, 1), func(n *node) (cycles, error) {
+		s, err := interleave(nodes, b.warmup, 2*b.runs, func(n *node) (cycles, error) {
 			times, err := n.cycle(ctx, 1, []string{ipamType(n.column)})
 			if err == nil && n.column == static {
 				start := time.Now()
@@ -130,7 +130,7 @@ func (b *bench) defaultCheck(ctx context.Context, c *cluster) error {
 		return err
 	}
 
-	s, err := interleave(nodes, b.warmup, max(b.runs/2, 1), func(n *node) (cycles, error) { return n.cycle(ctx, 1, []string{"leased"}) })
+	s, err := interleave(nodes, b.warmup, b.runs, func(n *node) (cycles, error) { return n.cycle(ctx, 1, []string{"leased"}) })
 	if err != nil {
 		return err
 	}

@@ -78,7 +78,7 @@ func parseFlags(args []string) (o options, err error) {
 
 	f := flag.NewFlagSet("bench", flag.ExitOnError)
 	selected := f.String("parts", strings.Join(names, ","), "`parts` to measure; only a run of all is published, and an empty list rewrites the page from the stored results")
-	f.IntVar(&o.runs, "runs", 100, "measured `runs` with one pod; half as many for IPAM or with 8 networks, a fifth with a large node")
+	f.IntVar(&o.runs, "runs", 100, "measured `runs` with one pod; twice as many for one address, a fifth for a large node or a daemon's start")
 	f.IntVar(&o.warmup, "warmup", 2, "discarded `runs` before them")
 	f.IntVar(&o.bursts, "bursts", 11, "measured `runs` with many pods at once")
 	f.IntVar(&o.width, "width", 50, "`number` of concurrent ADDs or DELs")

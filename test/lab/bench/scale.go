@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math/rand/v2"
 	"net/netip"
 	"time"
 
@@ -20,7 +21,7 @@ import (
 
 const leasePath = "/apis/" + v1alpha1.Group + "/v1alpha1/addressleases"
 
-// repeats is the number of runs behind a start-up time, a peak RSS, a list's duration or a rate.
+// repeats is the number of runs behind a list's duration or a rate.
 const repeats = 5
 
 // load stores count objects under an etcd prefix and waits until the API server's cache has the last
@@ -70,12 +71,13 @@ func (n *node) coldStart(ctx context.Context, network string) (startup, rss floa
 	return startup, rss, n.stop()
 }
 
-// coldStarts returns the medians of several starts of each node's daemon.
-func coldStarts(ctx context.Context, nodes []*node, work, network string) (startup, rss row, err error) {
+// coldStarts returns the medians of several starts of each node's daemon. The order in each round is random.
+func (b *bench) coldStarts(ctx context.Context, nodes []*node, work, network string) (startup, rss row, err error) {
 	startup, rss = newRow(work+": daemon's start-up", "ms"), newRow(work+": daemon's peak RSS", "MiB")
-	times, sizes := map[column][]float64{}, map[column][]float64{}
-	for range repeats {
-		for _, n := range nodes {
+	times, sizes := rounds{}, rounds{}
+	for range max(b.runs/5, 1) {
+		for _, i := range rand.Perm(len(nodes)) {
+			n := nodes[i]
 			took, size, err := n.coldStart(ctx, network)
 			if err != nil {
 				return startup, rss, fmt.Errorf("%s: %w", n.column, err)
@@ -83,10 +85,10 @@ func coldStarts(ctx context.Context, nodes []*node, work, network string) (start
 			times[n.column], sizes[n.column] = append(times[n.column], took), append(sizes[n.column], size)
 		}
 	}
-	for who := range times {
-		startup.Values[who], rss.Values[who] = median(times[who]), median(sizes[who])
+	for who := range sizes {
+		rss.Values[who] = median(sizes[who])
 	}
-	return startup, rss, nil
+	return startup.withRounds(times), rss, nil
 }
 
 // nad is a NetworkAttachmentDefinition.
@@ -126,7 +128,7 @@ func (b *bench) manyNADs(ctx context.Context) error {
 		if err := c.load(ctx, prefix, nadPath, macvlans(1)[0], b.nads, bulkNAD); err != nil {
 			return err
 		}
-		startup, rss, err := coldStarts(ctx, nodes, number(float64(b.nads))+" NADs", bulkNAD(b.nads-1).GetName())
+		startup, rss, err := b.coldStarts(ctx, nodes, number(float64(b.nads))+" NADs", bulkNAD(b.nads-1).GetName())
 		if err != nil {
 			return err
 		}
@@ -165,7 +167,7 @@ func (b *bench) manyLeases(ctx context.Context) error {
 		if err := nodes[0].stop(); err != nil {
 			return err
 		}
-		_, without, err := coldStarts(ctx, nodes, "Small cluster", ipamType(weft))
+		_, without, err := b.coldStarts(ctx, nodes, "Small cluster", ipamType(weft))
 		if err != nil {
 			return err
 		}
@@ -184,7 +186,7 @@ func (b *bench) manyLeases(ctx context.Context) error {
 			return err
 		}
 
-		_, with, err := coldStarts(ctx, nodes, work, ipamType(weft))
+		_, with, err := b.coldStarts(ctx, nodes, work, ipamType(weft))
 		if err != nil {
 			return err
 		}
