@@ -47,17 +47,17 @@ func TestManagedControlPlane(t *testing.T) {
 	has(t, r.shell("busybox wget -Y off -qO- http://127.0.0.1:9480/metrics"), "weft_operator")
 }
 
-const (
-	createBrokenNAD = `kubectl create --dry-run=server -f - <<'END'
-{"apiVersion": "k8s.cni.cncf.io/v1", "kind": "NetworkAttachmentDefinition", "metadata": {"name": "broken"}, "spec": {"config": "{"}}
-END`
-	awaitOperator = "kubectl -n kube-system rollout status deployment/weft-operator"
-)
+const awaitOperator = "kubectl -n kube-system rollout status deployment/weft-operator"
+
+// createBrokenNAD returns the manual's test of the webhook.
+func (r *rig) createBrokenNAD() string {
+	return manual.Code(r.t, "operations/running.md", "--dry-run=server")
+}
 
 func (r *manualRig) webhookWorks() {
 	r.t.Helper()
 	r.run(awaitOperator)
-	r.prints(createBrokenNAD, "… denied the request …")
+	r.prints(r.createBrokenNAD(), "… denied the request …")
 	r.wait("doctor to say nothing about the webhook", func() error {
 		out, err := r.attempt("weft doctor --cluster")
 		if strings.Contains(out, "webhook") {
@@ -71,5 +71,5 @@ func (r *manualRig) webhookIsUnreachable() {
 	r.t.Helper()
 	r.run(awaitOperator)
 	r.prints("weft doctor --cluster", "warn … the API server did not reach the webhook …")
-	r.run(createBrokenNAD)
+	r.run(r.createBrokenNAD())
 }
