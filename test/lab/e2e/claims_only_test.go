@@ -175,7 +175,7 @@ func (r *manualRig) useDriverAndRollBack() {
 func (r *manualRig) conditionsOutliveDriver() {
 	r.t.Helper()
 	r.prints(manual.Command(r.t, "migrate/cilium.md", "kubectl get ndnc -o wide"), r.node.Name+" … True True …")
-	r.prints("weft get configs", r.node.Name+" … True True …")
+	r.prints("weft get configs", r.node.Name+" … True Unknown … the node has no ResourceSlice…")
 
 	assert.NotContains(r.t, r.run(manual.Command(r.t, "migrate/cilium.md", "kubectl get resourceslices")), r.node.Name+"/trial")
 	r.prints("weft explain node "+r.node.Name, "info … the node publishes no device of pool trial")

@@ -134,8 +134,8 @@ func TestConflistRestored(t *testing.T) {
 		r.remove(name)
 	}
 
-	if got := strings.Fields(r.shell("ls -A " + confDir)); len(got) != 4 {
-		t.Errorf("%s contains %q, want the primary config, the conflist, its alias and its renamed copy", confDir, got)
+	if got := strings.Fields(r.shell("ls -A " + confDir)); len(got) != 3 {
+		t.Errorf("%s contains %q, want the primary config, the conflist and its renamed copy", confDir, got)
 	}
 }
 
