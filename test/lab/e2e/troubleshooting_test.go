@@ -120,11 +120,11 @@ func (r *troubleRig) duplicateAddresses() {
 	const network = `{"type":"macvlan","master":"eth1","ipam":{"type":"weft-ipam","order":"lowest",%s
 		"ipRanges":[{"range":"192.168.1.200-192.168.1.209/24"},{"range":"fd00:76::200-fd00:76::209/64"}]}}`
 	r.router.run(r.t, "ip address add 192.168.1.200/32 dev eth1; ip address add fd00:76::200/128 dev eth1 nodad")
-	r.restart(fmt.Sprintf(network, ""))
+	r.restart(fmt.Sprintf(network, `"probe":false,`)) // as if the check had missed the router
 	r.awaitAddress("dadfailed")
 	has(r.t, r.lookInside("192.168.1.200", routerV4), "reply from 192.168.1.200", "dadfailed")
 
-	r.restart(fmt.Sprintf(network, r.shown("`(\"probe\": .*?)`")[1]+","))
+	r.restart(fmt.Sprintf(network, ""))
 	r.wait("IPv4 packets", func() error { return r.routerPings("192.168.1.201") })
 	r.wait("IPv6 packets", func() error { return r.routerPings("fd00:76::201") })
 	if out := r.lookInside("192.168.1.201", routerV4); !strings.Contains(out, "Received 0 ") || strings.Contains(out, "dadfailed") {
