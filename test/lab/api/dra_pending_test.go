@@ -86,6 +86,11 @@ func TestDRAPendingCauses(t *testing.T) {
 	explains("second", "pool "+ns+" has no free device")
 	apply(pod, "dpdk-app", "third", "resourceClaimTemplateName", "resourceClaimName")
 	explains("third", "ResourceClaim "+ns+"/sriov-claim-direct does not exist")
+
 	apply(config)
+	explains("second", "write 0 to sriov_numvfs")
+	if err := n.host.SetNumVFs("0000:03:00.0", 0); err != nil {
+		t.Fatal(err)
+	}
 	bound(t, kube, ns, "second")
 }
