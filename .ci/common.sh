@@ -63,8 +63,7 @@ conda_forge() { micromamba create -q -y --override-channels -c conda-forge -p "$
 # prebuilt DIRECTORY installs programs that take over 20 CPU minutes to compile. Kubernetes 1.34 is also
 # the oldest version that the network driver supports.
 prebuilt() {
-	conda_forge "$1" kubernetes-server=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16 kubernetes-helm=4.2.0 \
-		golangci-lint=2.12.2 actionlint=1.7.12
+	conda_forge "$1" kubernetes-server=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16 kubernetes-helm=4.2.0 actionlint=1.7.12
 }
 
 # packages installs the tools that docs/development/testing.md lists for tests without a VM.

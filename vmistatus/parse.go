@@ -15,6 +15,8 @@ import (
 	"strings"
 
 	"libvirt.org/go/libvirtxml"
+
+	"github.com/weftnet/weft/internal/errtext"
 )
 
 // Input limits. They bound the memory that a hostile guest or a compromised launcher can consume.
@@ -228,7 +230,7 @@ func plainJSON(err error) error {
 	case wrong.Field == "":
 		return fmt.Errorf("unexpected JSON %s", wrong.Value)
 	}
-	return fmt.Errorf("%s: cannot unmarshal %s", wrong.Field, wrong.Value)
+	return fmt.Errorf("%s: cannot unmarshal %s", errtext.Path(wrong.Field), wrong.Value)
 }
 
 // eachJSON calls element to decode each item of a JSON list. null counts as an empty list.

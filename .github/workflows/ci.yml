@@ -25,7 +25,7 @@ jobs:
 
   vulnerabilities:
     runs-on: ubuntu-24.04
-    container: golang:1.26-bookworm
+    container: golang:1.27-bookworm
     steps:
       - uses: actions/checkout@v5
         with:

@@ -57,7 +57,7 @@ func TestParseParametersRefuses(t *testing.T) {
 		{`null`, []string{"parameters: must be a JSON object"}},
 		{`[]`, []string{"parameters: must be a JSON object"}},
 		{`"vlan"`, []string{"parameters: must be a JSON object"}},
-		{`{`, []string{"parameters: invalid JSON: unexpected EOF"}},
+		{`{`, []string{"parameters: invalid JSON: unexpected end of JSON input"}},
 		{`{"vlan"`, []string{"parameters: invalid JSON: "}},
 		{`{"vlan":}`, []string{"parameters: invalid JSON: "}},
 		{`{vlan: 5}`, []string{"parameters: invalid JSON: "}},

@@ -2,7 +2,7 @@
 // api/v2alpha1, kept apart so that nothing of it is in Weft's own dependencies: make generate.
 module github.com/weftnet/weft/build/crds
 
-go 1.26.8
+go 1.27.0
 
 tool sigs.k8s.io/controller-tools/cmd/controller-gen
 

@@ -4,7 +4,7 @@
 //	go build -C build/plugins -o DIR tool
 module github.com/weftnet/weft/build/plugins
 
-go 1.26.8
+go 1.27.0
 
 tool (
 	github.com/containernetworking/plugins/plugins/ipam/dhcp

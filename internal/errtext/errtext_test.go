@@ -39,3 +39,17 @@ func TestTruncateKeepsLimitAndWholeRunes(t *testing.T) {
 		}
 	}
 }
+
+func TestPathWritesIndexesInBrackets(t *testing.T) {
+	for want, paths := range map[string][]string{
+		"":                   {"", ""},
+		"ipam":               {"ipam", ""},
+		"[0].ips":            {"", "0.ips"},
+		"ipam.routes[0].dst": {"ipam", "routes.0.dst"},
+		"ranges[1][12].v6":   {"ranges[1]", "12.v6"},
+	} {
+		if got := Path(paths...); got != want {
+			t.Errorf("Path(%q) = %q, want %q", paths, got, want)
+		}
+	}
+}

@@ -8,7 +8,8 @@ import (
 	"encoding/json"
 	"errors"
 	"reflect"
-	"strings"
+
+	"github.com/weftnet/weft/internal/errtext"
 )
 
 // keys is the "ipam" object as written. As in whereabouts, letter case does not matter.
@@ -133,7 +134,7 @@ func decode[T any](field string, data []byte, into *T) *Problem {
 	}
 	want := map[reflect.Kind]string{reflect.String: "a string", reflect.Bool: "true or false", reflect.Slice: "an array"}
 	return &Problem{
-		Field: strings.Trim(field+"."+strings.TrimPrefix(wrong.Field, "rangeKeys."), "."),
+		Field: errtext.Path(field, wrong.Field),
 		Text:  "contains a JSON " + wrong.Value + ", expected " + cmp.Or(want[wrong.Type.Kind()], "an object"),
 	}
 }

@@ -96,7 +96,7 @@ web a unknown unknown default 02:00:00:00:00:01 10.0.0.5,fd00::5 eth0 domain,gue
 web a unknown unknown red - - - multus-status podb1f51a511f1 - - - -
 web new unknown unknown - - - - - - - - - -
 web torn unknown unknown - - - - - - - - - -
-web/torn: unreadable: decode the VMI: json: cannot unmarshal string into Go struct field VirtualMachineInstanceStatus.status.interfaces of type []v1.VirtualMachineInstanceNetworkInterface`},
+web/torn: unreadable: decode the VMI: json: cannot unmarshal string into Go struct field VirtualMachineInstance.status.interfaces of type []v1.VirtualMachineInstanceNetworkInterface`},
 	} {
 		if d := cmp.Diff(c.want, c.got); d != "" {
 			t.Errorf("%s (-want +got):\n%s", what, d)

@@ -49,8 +49,10 @@ func TestHostile(t *testing.T) {
 		{"nothing", "", "expected an object"},
 		{"a list", "[]", "expected an object"},
 		{"bytes", "\x00\xff", "neither JSON nor YAML"},
-		{"a wrong type far below", `{"vmi": {"spec": {"domain": {"devices": {"interfaces": [{"name": {}}]}}}}}`, "vmi.spec.domain.devices.interfaces.name: wrong type: got object"},
-		{"a quantity", "vmi: {spec: {domain: {resources: {requests: {memory: much}}}}}", "vmi: "},
+		{"a wrong type far below", `{"vmi": {"spec": {"domain": {"devices": {"interfaces": [{"name": {}}]}}}}}`, "vmi.spec.domain.devices.interfaces[0].name: wrong type: got object"},
+		{"a wrong type in the status", `{"vmi": {"status": {"interfaces": [{}, {"mac": true}]}}}`, "vmi.status.interfaces[1].mac: wrong type: got bool"},
+		{"a wrong time", `{"pod": {"metadata": {"creationTimestamp": "today"}}}`, `pod.metadata.creationTimestamp: parsing time "today"`},
+		{"a quantity", "vmi: {spec: {domain: {resources: {requests: {memory: much}}}}}", "vmi.spec: quantities must"},
 	} {
 		if _, err := bundle.Parse([]byte(r.text)); err == nil || !strings.Contains(err.Error(), r.err) {
 			t.Errorf("%s: error %v, want %q", r.name, err, r.err)

@@ -33,7 +33,7 @@ replace (
 `
 	want := `module github.com/weftnet/weft/test/lab/kube
 
-go 1.26.8
+go 1.27.0
 
 require k8s.io/kubernetes v1.34.2
 require go.etcd.io/etcd/server/v3 v3.6.4

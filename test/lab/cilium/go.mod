@@ -2,7 +2,7 @@
 // version of client-go.
 module github.com/weftnet/weft/test/lab/cilium
 
-go 1.26.8
+go 1.27.0
 
 require github.com/cilium/cilium v1.20.5 // indirect
 

@@ -2,7 +2,7 @@
 // go-cni, libcni and NRI versions of its release.
 module github.com/weftnet/weft/test/lab/containerd-1.7
 
-go 1.26.8
+go 1.27.0
 
 tool (
 	github.com/containerd/containerd/cmd/containerd

@@ -2,7 +2,7 @@
 // compiled only once.
 module github.com/weftnet/weft/test/lab/coredns
 
-go 1.26.8
+go 1.27.0
 
 require github.com/coredns/coredns v1.15.0
 

@@ -2,7 +2,7 @@
 // own, since Kubernetes wants its staging modules replaced.
 module github.com/weftnet/weft/test/lab/kube
 
-go 1.26.8
+go 1.27.0
 
 require (
 	github.com/spf13/cobra v1.10.2

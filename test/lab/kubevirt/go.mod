@@ -2,7 +2,7 @@
 // replace directives. To update this file, run: go list -mod=mod -deps tool ./...
 module github.com/weftnet/weft/test/lab/kubevirt
 
-go 1.26.8
+go 1.27.0
 
 require (
 	golang.org/x/sys v0.39.0

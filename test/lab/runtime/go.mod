@@ -2,7 +2,7 @@
 // Apart from everything else, since their requirements are nobody else's.
 module github.com/weftnet/weft/test/lab/runtime
 
-go 1.26.8
+go 1.27.0
 
 tool (
 	github.com/containerd/containerd/v2/cmd/containerd

@@ -1,10 +1,10 @@
 module github.com/weftnet/weft/test/runtimes/gocni
 
-go 1.26.0
+go 1.27.0
 
 require (
-	github.com/containerd/go-cni v1.1.14
-	github.com/containernetworking/cni v1.3.0
+	github.com/containerd/go-cni v1.1.15
+	github.com/containernetworking/cni v1.3.1
 )
 
 require (

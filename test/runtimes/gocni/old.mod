@@ -1,6 +1,6 @@
 module github.com/weftnet/weft/test/runtimes/gocni
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/containerd/go-cni v1.1.9
