@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/util/validation"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 
 	"github.com/weftnet/weft/internal/facts"
 )
@@ -43,5 +43,5 @@ func Requests(spec *corev1.PodSpec, resource corev1.ResourceName) bool {
 func ParseNodeSelector(annotation string) (key, value string, ok bool) {
 	key, value, _ = strings.Cut(annotation, "=")
 	key, value = strings.TrimSpace(key), strings.TrimSpace(value)
-	return key, value, len(validation.IsQualifiedName(key)) == 0 && len(validation.IsValidLabelValue(value)) == 0
+	return key, value, len(content.IsLabelKey(key)) == 0 && len(content.IsLabelValue(value)) == 0
 }

@@ -16,7 +16,7 @@ func TestStrangerOnVLAN1CountsForUntaggedPods(t *testing.T) {
 	ip := netip.MustParseAddr("10.0.0.5")
 	holder := func(pod, network, keys string, ip netip.Addr) policy.Holder {
 		nad := plan.NAD{Config: `{"type":"bridge","bridge":"br1"` + keys + `}`}
-		return policy.Holder{Pod: pod, Address: policy.Address{Network: network, IP: ip}, Wire: nad.Wire("", nil)}
+		return policy.Holder{Pod: pod, Network: network, IP: ip, Wire: nad.Wire("", nil)}
 	}
 	for vlan, want := range map[string]string{"1": "other/stranger", "2": ""} {
 		holders := policy.NewHolders([]policy.Holder{

@@ -69,7 +69,7 @@ func (cp *ControlPlane) StartBareNode(ctx context.Context, o BareOptions) (*Bare
 		},
 		n.startAPIProxy,
 		func(ctx context.Context) error {
-			_, err := client.CoreV1().Nodes().Create(ctx, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: n.Name}}, metav1.CreateOptions{})
+			_, err := client.CoreV1().Nodes().Create(ctx, &corev1.Node{Name: n.Name}, metav1.CreateOptions{})
 			return err
 		},
 	); err != nil {

@@ -28,8 +28,8 @@ import (
 // CreatePod creates a Pod object on the node, with a networks annotation unless networks is empty.
 func (n *BareNode) CreatePod(ctx context.Context, namespace, name, networks string) (*corev1.Pod, error) {
 	pod := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
-		Spec:       corev1.PodSpec{NodeName: n.Name, Containers: []corev1.Container{{Name: "main", Image: image.BusyboxName}}},
+		Name: name,
+		Spec: corev1.PodSpec{NodeName: n.Name, Containers: []corev1.Container{{Name: "main", Image: image.BusyboxName}}},
 	}
 	if networks != "" {
 		pod.Annotations = map[string]string{"k8s.v1.cni.cncf.io/networks": networks}

@@ -111,9 +111,9 @@ func (n *Node) register(ctx context.Context, taints []corev1.Taint) error {
 		return err
 	}
 	_, err = client.CoreV1().Nodes().Create(ctx, &corev1.Node{
-		ObjectMeta: metav1.ObjectMeta{Name: n.Name},
-		Spec:       corev1.NodeSpec{PodCIDR: n.Subnet, Taints: taints},
-		Status:     corev1.NodeStatus{Addresses: []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: n.Address}}},
+		Name:   n.Name,
+		Spec:   corev1.NodeSpec{PodCIDR: n.Subnet, Taints: taints},
+		Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: n.Address}}},
 	}, metav1.CreateOptions{})
 	return err
 }

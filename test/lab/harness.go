@@ -117,7 +117,7 @@ func Namespace(tb testing.TB) string {
 		tb.Fatal(err)
 	}
 	namespaces := client.CoreV1().Namespaces()
-	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespaceName(tb.Name())}}
+	ns := &corev1.Namespace{Name: namespaceName(tb.Name())}
 	if _, err := namespaces.Create(tb.Context(), ns, metav1.CreateOptions{}); err != nil {
 		tb.Fatal(err)
 	}

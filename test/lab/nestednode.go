@@ -106,7 +106,7 @@ func (n *NestedNode) startAgent(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, err := client.CoreV1().Nodes().Create(ctx, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: n.Name}}, metav1.CreateOptions{}); err != nil {
+	if _, err := client.CoreV1().Nodes().Create(ctx, &corev1.Node{Name: n.Name}, metav1.CreateOptions{}); err != nil {
 		return err
 	}
 	config, err := cp.agentKubeconfig(ctx, client, n.Name, cp.InsideURL())

@@ -104,7 +104,7 @@ func (n *Node) InstallDebian(ctx context.Context, setup string) (*System, error)
 	if err := m.MountDebian(ctx); err != nil {
 		return nil, err
 	}
-	whole := NestedNode{Namespaces: Namespaces{PID: "1", m: m}}
+	whole := NestedNode{PID: "1", m: m}
 	return whole.Install(ctx, setup)
 }
 

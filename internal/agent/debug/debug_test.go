@@ -217,7 +217,7 @@ func TestExplain(t *testing.T) {
 			}}, nil)
 
 			got, err := client.Explain(t.Context(), "default", "web")
-			check(t, "plan", got, err, &PlanAnswer{Head: Head{Version: 1, Node: "n1", Now: now}, Plan: test.want})
+			check(t, "plan", got, err, &PlanAnswer{Version: 1, Node: "n1", Now: now, Plan: test.want})
 
 			if _, err := client.Explain(t.Context(), "default", "db"); !errors.Is(err, ErrNoPod) {
 				t.Errorf("another pod: %v, want ErrNoPod", err)
@@ -515,7 +515,7 @@ func TestStateDB(t *testing.T) {
 	client, _, _ := serve(t, v, dump(tables, nil))
 	a, err := client.StateDB(t.Context())
 	check(t, "tables", a, err, &StateDBAnswer{
-		Head:   Head{Version: Version, Node: "n1", Now: now},
+		Version: Version, Node: "n1", Now: now,
 		Tables: json.RawMessage(`{"networkdriver-dra-devices":[{"Name":"<a>"}]}`),
 	})
 

@@ -40,9 +40,9 @@ func aVM(namespace, name string) snapshot.VM {
 		Agent:     "connected",
 		Read:      now,
 		Interfaces: []snapshot.Interface{{
-			Interface: vmistatus.Interface{Name: "default", IP: "10.0.0.5", IPs: []string{"10.0.0.5"}},
-			Values:    []vmistatus.Value{{Field: "ipAddresses", Value: "10.0.0.5", Source: "pod-cache", Rule: "pod-alone"}},
-			Rejected:  []vmistatus.Value{},
+			Name: "default", IP: "10.0.0.5", IPs: []string{"10.0.0.5"},
+			Values:   []vmistatus.Value{{Field: "ipAddresses", Value: "10.0.0.5", Source: "pod-cache", Rule: "pod-alone"}},
+			Rejected: []vmistatus.Value{},
 		}},
 		Warnings: []vmistatus.Warning{{Code: "stale-agent", Text: "old"}},
 		Differs:  []string{"default: the status lacks it"},

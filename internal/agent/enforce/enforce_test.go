@@ -26,7 +26,7 @@ import (
 func TestLinksOnThePolicysNetworkAreFiltered(t *testing.T) {
 	const lan, other = "default/lan", "default/other"
 	claim := func(link, network string) []enforce.ClaimedLink {
-		return []enforce.ClaimedLink{{Link: enforce.Link{Name: link, Network: network}}}
+		return []enforce.ClaimedLink{{Name: link, Network: network}}
 	}
 	byOVN := func(a *plan.Attachment) { a.Conf.Plugins = []netconf.Plugin{{Type: "ovn-k8s-cni-overlay"}} }
 

@@ -29,10 +29,10 @@ func TestIPAMOnNode(t *testing.T) {
 				h.Program("weft-ipam")
 			}
 			d := &NodeDoctor{
-				Options: Options{BinDir: "/opt/cni/bin"},
-				Report:  NewReport(),
-				FS:      nodefs.Root(h.Dir),
-				state:   &debug.NodeAnswer{State: debug.Node{IPAM: c.served}},
+				BinDir: "/opt/cni/bin",
+				Report: NewReport(),
+				FS:     nodefs.Root(h.Dir),
+				state:  &debug.NodeAnswer{State: debug.Node{IPAM: c.served}},
 			}
 			all := Needs{}
 			all.Add("default/lan", true, nil, []string{"weft-ipam", "whereabouts"})

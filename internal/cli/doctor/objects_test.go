@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/weftnet/weft/internal/cli/doctor/doctortest"
 	"github.com/weftnet/weft/internal/cli/lint"
@@ -32,7 +31,7 @@ func TestServicesSelectorsAndIPAMClaimsAreLinted(t *testing.T) {
 		},
 	}
 	d := &ClusterDoctor{Report: NewReport(), api: doctortest.ServeAPI(t, func(plural, _ string) ([]string, error) { return objects[plural], nil }, doctortest.AllowAll)}
-	d.nodes = []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "n1"}}}
+	d.nodes = []corev1.Node{{Name: "n1"}}
 	d.ListNetworks(t.Context())
 	d.lintObjects(t.Context(), lint.Objects{NADs: d.nads})
 	doctortest.Expect(t, d.Report, "warn devices: [rdma-presence-test]", "warn ipam: [unusable-ipam-claim]", "warn services: [unverified-service-address]")

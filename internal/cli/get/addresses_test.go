@@ -8,14 +8,13 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
 func TestSkippedOmitsTheReasonsThatUnseenGives(t *testing.T) {
 	var l AddressList
-	l.addPod(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "a", Name: "p", Annotations: map[string]string{plan.StatusAnnotation: "{"}}})
+	l.addPod(&corev1.Pod{Namespace: "a", Name: "p", Annotations: map[string]string{plan.StatusAnnotation: "{"}})
 	l.skip("other namespaces", "")
 	if want := []string{"secondary addresses of pod a/p", "other namespaces"}; !slices.Equal(l.Skipped(), want) {
 		t.Errorf("skipped %q, want %q", l.Skipped(), want)

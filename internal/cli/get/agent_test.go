@@ -20,8 +20,8 @@ import (
 func TestCellsHoldOneLine(t *testing.T) {
 	const bad = "first\nsecond\tthird\x1b[31m"
 	for _, table := range []interface{ WriteTable(io.Writer) error }{
-		&NodePods{PodsAnswer: debug.PodsAnswer{Pods: []debug.Pod{{Name: "p", Cached: true, Sandboxes: []debug.Sandbox{{Attachments: []debug.Attachment{{Fault: bad}}}}}}}},
-		&NodeNetworks{NetworksAnswer: debug.NetworksAnswer{Networks: []debug.Network{{Name: "n", Problem: bad}}}},
+		&NodePods{Pods: []debug.Pod{{Name: "p", Cached: true, Sandboxes: []debug.Sandbox{{Attachments: []debug.Attachment{{Fault: bad}}}}}}},
+		&NodeNetworks{Networks: []debug.Network{{Name: "n", Problem: bad}}},
 		&NodeState{debug.NodeAnswer{State: debug.Node{Conditions: []debug.Condition{{Name: "c", Why: bad}}}}},
 	} {
 		var b strings.Builder

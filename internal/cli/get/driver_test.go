@@ -113,15 +113,15 @@ web nic p n1 fast b yes sriov0`},
 
 // The agent's data may refer to a deleted pod.
 func TestDriverFromAgent(t *testing.T) {
-	devices := &NodeDevices{DevicesAnswer: debug.DevicesAnswer{Devices: []debug.Device{
+	devices := &NodeDevices{Devices: []debug.Device{
 		{Name: "dummy0", Manager: "dummy", Present: true},
 		{Name: "dummy1", Manager: "dummy", Uses: []debug.Use{
 			{Pool: "trial", Namespace: "web", Claim: "net", Pod: "p"}, {Pool: "trial", Namespace: "web", Claim: "old", PodUID: "u"},
 		}},
-	}}}
-	claims := &NodeClaims{ClaimsAnswer: debug.ClaimsAnswer{Claims: []debug.Claim{
+	}}
+	claims := &NodeClaims{Claims: []debug.Claim{
 		{Namespace: "web", Name: "net", Pod: "p", Devices: []debug.ClaimDevice{{Pool: "trial", Device: "dummy1", Interface: "net9", VLAN: 7}}, Fault: "one\ntwo"},
-	}}}
+	}}
 	for what, c := range map[string]struct{ got, want string }{
 		"devices": {table(t, devices), `NAME MANAGER PRESENT POOL CLAIM POD
 dummy0 dummy yes - - -

@@ -34,8 +34,8 @@ func TestVMIRemarks(t *testing.T) {
 		State:     "running",
 		Agent:     "silent",
 		Interfaces: []snapshot.Interface{{
-			Interface: vmistatus.Interface{Name: "default", IP: "10.0.0.5", IPs: []string{"10.0.0.5"}, InterfaceName: "eth0"},
-			Values:    []vmistatus.Value{{Field: "ipAddresses", Value: "10.0.0.5", Source: "guest-agent", Rule: "guest-alone"}},
+			Name: "default", IP: "10.0.0.5", IPs: []string{"10.0.0.5"}, InterfaceName: "eth0",
+			Values: []vmistatus.Value{{Field: "ipAddresses", Value: "10.0.0.5", Source: "guest-agent", Rule: "guest-alone"}},
 		}},
 		Differs: []string{"default: the status lacks it"},
 	}

@@ -119,7 +119,7 @@ func leaseGuard(s *snapshot) guard {
 
 func (g guard) policy() *admissionv1.ValidatingAdmissionPolicy {
 	return &admissionv1.ValidatingAdmissionPolicy{
-		ObjectMeta: metav1.ObjectMeta{Name: g.name},
+		Name: g.name,
 		Spec: admissionv1.ValidatingAdmissionPolicySpec{
 			MatchConstraints: &admissionv1.MatchResources{ResourceRules: []admissionv1.NamedRuleWithOperations{{RuleWithOperations: g.rule}}},
 			// whereabouts would retry the default reason, Invalid, 100 times.
@@ -130,8 +130,8 @@ func (g guard) policy() *admissionv1.ValidatingAdmissionPolicy {
 
 func (g guard) binding() *admissionv1.ValidatingAdmissionPolicyBinding {
 	return &admissionv1.ValidatingAdmissionPolicyBinding{
-		ObjectMeta: metav1.ObjectMeta{Name: g.name},
-		Spec:       admissionv1.ValidatingAdmissionPolicyBindingSpec{PolicyName: g.name, ValidationActions: []admissionv1.ValidationAction{admissionv1.Deny}},
+		Name: g.name,
+		Spec: admissionv1.ValidatingAdmissionPolicyBindingSpec{PolicyName: g.name, ValidationActions: []admissionv1.ValidationAction{admissionv1.Deny}},
 	}
 }
 

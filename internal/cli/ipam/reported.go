@@ -73,8 +73,10 @@ func (s *snapshot) reported(stored []use) []use {
 
 // status returns the pod's current network-status, with the networks as namespace/name.
 func (p pod) status() []netstatus.Entry {
-	object := corev1.Pod{Status: p.Status}
-	object.Annotations = p.Metadata.Annotations
+	object := corev1.Pod{
+		Status:      p.Status,
+		Annotations: p.Metadata.Annotations,
+	}
 	if cluster.StaleStatus(&object) != "" {
 		return nil
 	}

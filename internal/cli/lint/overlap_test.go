@@ -13,7 +13,6 @@ import (
 
 	"github.com/weftnet/weft/internal/cli/input"
 	"github.com/weftnet/weft/internal/cni/validate"
-	"github.com/weftnet/weft/internal/ipam"
 )
 
 func TestSweepFindsWhatComparingAllPairsFinds(t *testing.T) {
@@ -24,7 +23,7 @@ func TestSweepFindsWhatComparingAllPairsFinds(t *testing.T) {
 		spans := make([]span, random.IntN(10))
 		for i := range spans {
 			first := random.IntN(40)
-			spans[i] = span{&validate.Range{Interval: ipam.Interval{First: addr(first), Last: addr(first + random.IntN(15))}}, i, fmt.Sprint(random.IntN(3))}
+			spans[i] = span{&validate.Range{First: addr(first), Last: addr(first + random.IntN(15))}, i, fmt.Sprint(random.IntN(3))}
 		}
 		pairs := overlaps(spans)
 		paired := map[int]bool{}

@@ -44,7 +44,7 @@ func newMultusHost(t *testing.T) *host {
 }
 
 func (h *host) check() *doctor.Report {
-	return Node(h.T.Context(), Options{Options: doctor.Options{Root: h.Dir}})
+	return Node(h.T.Context(), Options{Root: h.Dir})
 }
 
 func (h *host) scratch(id string) {
@@ -291,7 +291,7 @@ func TestMigrateExplicitPaths(t *testing.T) {
 	h.scratch("c2")
 	h.Write("copy/daemon.json", `{"multusNamespace":"multus"}`)
 	c := Node(t.Context(), Options{
-		Options:    doctor.Options{Root: h.Dir, ConfDir: "/etc/cni/net.d", BinDir: "/opt/cni/bin"},
+		Root: h.Dir, ConfDir: "/etc/cni/net.d", BinDir: "/opt/cni/bin",
 		CNIDir:     "/var/lib/cni/multus",
 		DaemonConf: "/copy/daemon.json",
 	})
@@ -300,7 +300,7 @@ func TestMigrateExplicitPaths(t *testing.T) {
 	if i < 0 || c.Checks[i].Object != "file /copy/daemon.json" {
 		t.Errorf("object or field is missing: %+v", c.Checks)
 	}
-	c = Node(t.Context(), Options{Options: doctor.Options{Root: h.Dir}, DaemonConf: "/copy/none.json"})
+	c = Node(t.Context(), Options{Root: h.Dir, DaemonConf: "/copy/none.json"})
 	if seen := strings.Join(c.Unseen, "\n"); !strings.Contains(seen, h.Dir+"/copy/none.json: ") || !strings.Contains(seen, "networks and pods") {
 		t.Errorf("unseen: %q", c.Unseen)
 	}
@@ -332,7 +332,7 @@ func TestMigrateClusterObjects(t *testing.T) {
 	h := newMultusHost(t)
 	h.Write("etc/cni/multus/net.d/10-filed.conf", `{"cniVersion":"1.0.0","name":"filed","type":"bridge"}`)
 	run := func(c *fakeCluster) *doctor.Report {
-		return Node(t.Context(), Options{Options: doctor.Options{Root: h.Dir, API: doctortest.ServeAPI(t, c.list, doctortest.AllowAll)}, NodeName: "n1"})
+		return Node(t.Context(), Options{Root: h.Dir, API: doctortest.ServeAPI(t, c.list, doctortest.AllowAll), NodeName: "n1"})
 	}
 
 	good := &fakeCluster{
@@ -469,7 +469,7 @@ func TestMigrateFindsTheDistribution(t *testing.T) {
 			h.Write(path.Join(binDir, name), "")
 			h.Chmod(path.Join(binDir, name), 0o755)
 		}
-		doctortest.Expect(t, Node(t.Context(), Options{Options: doctor.Options{Root: h.Dir}}),
+		doctortest.Expect(t, Node(t.Context(), Options{Root: h.Dir}),
 			"ok default network: "+confDir+"/10-pods.conflist", "ok plugins: 3 of 3 required plugins are in "+binDir)
 	}
 

@@ -93,7 +93,7 @@ func TestCausesFitTheEvidence(t *testing.T) {
 		c := &check{plugin: facts.Plugin(tc.plugin)}
 		nodes := []string{"n1", "n2"}
 		for i, answers := range tc.gateways {
-			m := &member{Node: Node{Name: nodes[i]}, policy: tc.policy}
+			m := &member{Name: nodes[i], policy: tc.policy}
 			m.Gateways = []Gateway{{IP: netip.MustParseAddr("192.0.2.1"), Answers: answers}}
 			if len(tc.gateways) > 1 {
 				m.paths = []Path{{From: nodes[i], To: nodes[1-i], Neighbour: tc.neighbour}}
@@ -131,9 +131,9 @@ func TestCausesOfLostIPv6(t *testing.T) {
 	} {
 		lost := Path{From: "n1", To: "n2", IP: v6, Neighbour: tc.lost}
 		tc.first.To = "n2"
-		from := &member{Node: Node{Name: "n1"}, paths: []Path{tc.first, lost}, policy: policyVerdict{certain: true}}
+		from := &member{Name: "n1", paths: []Path{tc.first, lost}, policy: policyVerdict{certain: true}}
 		from.IPs = []netip.Addr{tc.first.IP.Prev(), v6.Prev()}
-		c := &check{plugin: facts.Plugin(tc.plugin), members: []*member{from, {Node: Node{Name: "n2"}}}}
+		c := &check{plugin: facts.Plugin(tc.plugin), members: []*member{from, {Name: "n2"}}}
 		got := c.cause(from, lost)
 		if slices.ContainsFunc(all, func(part string) bool { return strings.Contains(got, part) != slices.Contains(tc.want, part) }) {
 			t.Errorf("%s: got %q, want exactly %q", name, got, tc.want)

@@ -132,7 +132,7 @@ func TestANodeThatAloneReachesNobodyIsAtFault(t *testing.T) {
 		c := &check{Options: o, api: api}
 		names := []string{"n1", "n2", "n3"}
 		for _, from := range names {
-			m := &member{Node: Node{Name: from}, seen: &corev1.Pod{}}
+			m := &member{Name: from, seen: &corev1.Pod{}}
 			for _, to := range names {
 				if to != from {
 					m.paths = append(m.paths, Path{From: from, To: to, Reachable: !strings.Contains(cut, min(from, to)+"-"+max(from, to))})

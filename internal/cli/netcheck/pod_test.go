@@ -12,7 +12,7 @@ import (
 
 func TestFailedPullNamesTheServiceAccount(t *testing.T) {
 	for _, reason := range []string{"ErrImagePull", "ImagePullBackOff"} {
-		pod := (&check{Options: Options{Namespace: "shop"}}).podSpec(&member{})
+		pod := (&check{Namespace: "shop"}).podSpec(&member{})
 		pod.Status.InitContainerStatuses = []corev1.ContainerStatus{{State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason}}}}
 		const want = "imagePullSecrets of the ServiceAccount shop/default"
 		if got := podFailure(pod); !strings.Contains(got, want) {

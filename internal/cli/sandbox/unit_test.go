@@ -81,7 +81,7 @@ func TestPlanProbes(t *testing.T) {
 
 func TestFindWants(t *testing.T) {
 	nad := func(name, conf string) manifests.NAD {
-		return manifests.NAD{Ref: plan.NADRef{Namespace: "n", Name: name}, NAD: plan.NAD{Found: true, Config: conf}}
+		return manifests.NAD{Ref: plan.NADRef{Namespace: "n", Name: name}, Found: true, Config: conf}
 	}
 	cluster := netconf.Network{Plugins: []netconf.Plugin{{Type: "bridge", Conf: []byte(`{"type":"bridge","bridge":"cni9"}`)}}}
 
@@ -259,14 +259,14 @@ func TestEmptyReportHasNoNulls(t *testing.T) {
 }
 
 func TestNewSandboxed(t *testing.T) {
-	s := newPodSandbox(manifests.Pod{Pod: plan.Pod{Namespace: "default", Name: "web", UID: "u-1"}})
+	s := newPodSandbox(manifests.Pod{Namespace: "default", Name: "web", UID: "u-1"})
 	if s.netns != "/run/netns/default.web" || len(s.id) != 64 {
 		t.Errorf("got %+v", s)
 	}
 	if got := s.call("eth0").Args[4]; got != [2]string{"K8S_POD_UID", "u-1"} {
 		t.Errorf("got %v", got)
 	}
-	odd := newPodSandbox(manifests.Pod{Pod: plan.Pod{Namespace: "..", Name: "a/../b"}})
+	odd := newPodSandbox(manifests.Pod{Namespace: "..", Name: "a/../b"})
 	if odd.netns != "/run/netns/"+odd.id || odd.id == s.id {
 		t.Errorf("got %+v", odd)
 	}

@@ -28,7 +28,7 @@ func busyNode() *debug.TopAnswer {
 	ago := func(d time.Duration) time.Time { return at.Add(-d) }
 
 	return &debug.TopAnswer{
-		Head: debug.Head{Version: 1, Node: "worker-1", Now: at},
+		Version: 1, Node: "worker-1", Now: at,
 		State: debug.Node{
 			Name:       "worker-1",
 			Ready:      true,

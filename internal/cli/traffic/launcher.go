@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
@@ -23,7 +24,7 @@ func launcherLabels(template *corev1.Pod, name string) map[string]string {
 	if hostname != "" {
 		labels["vm.kubevirt.io/name"] = hostname
 	}
-	if name != "" && len(name) <= validation.LabelValueMaxLength { // a longer one is hashed
+	if name != "" && len(name) <= content.LabelValueMaxLength { // a longer one is hashed
 		labels["vmi.kubevirt.io/id"] = name
 	}
 	return labels

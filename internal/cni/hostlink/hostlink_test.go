@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/assert"
-	"k8s.io/apimachinery/pkg/util/validation"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 
 	"github.com/weftnet/weft/internal/cni/hostlink"
 )
@@ -62,7 +62,7 @@ func TestLabelsAreValidAndStable(t *testing.T) {
 	seen := map[string]bool{}
 	for i := range 3 {
 		label := hostlink.Label("default", fmt.Sprint(strings.Repeat("n", 250), i))
-		if problems := validation.IsQualifiedName(label); len(problems) > 0 || seen[label] {
+		if problems := content.IsLabelKey(label); len(problems) > 0 || seen[label] {
 			t.Errorf("%s: %v, want a valid label of its own", label, problems)
 		}
 		seen[label] = true

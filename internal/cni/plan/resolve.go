@@ -135,7 +135,7 @@ func (p *planner) add(from string, r *resolved, e *selection.Element) {
 	conf := r.network
 	conf.Plugins = slices.Clone(conf.Plugins) // edit changes them per draft
 	p.drafts = append(p.drafts, draft{
-		Attachment: Attachment{Network: r.label, Conf: conf, Default: len(p.drafts) == 0},
+		Network: r.label, Conf: conf, Default: len(p.drafts) == 0,
 		from:       from,
 		request:    e,
 		nad:        r.nad,

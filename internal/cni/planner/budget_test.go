@@ -46,9 +46,11 @@ func (s shared) NAD(ctx context.Context, ref plan.NADRef) (plan.NAD, error) {
 }
 
 func sharing(known bool, asked string) shared {
-	s := shared{budget: semaphore.NewWeighted(plan.MaxConfs), known: known, asked: new(int)}
-	s.pods = networks("u1", asked)
-	s.nads = map[plan.NADRef]plan.NAD{}
+	s := shared{
+		budget: semaphore.NewWeighted(plan.MaxConfs), known: known, asked: new(int),
+		pods: networks("u1", asked),
+		nads: map[plan.NADRef]plan.NAD{},
+	}
 	pad := func(name string, size int) {
 		s.nads[plan.NADRef{Namespace: "default", Name: name}] = plan.NAD{
 			Found:  true,

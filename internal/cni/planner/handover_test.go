@@ -53,7 +53,7 @@ func TestAnswerReserves(t *testing.T) {
 		"the NAD's": {names: []string{"net1"}, text: "net1"},
 	} {
 		req := planRequest(webArgs)
-		h := mover{source: source{pods: networks("u1", "neta@net1"), nads: neta}, names: map[string][]string{"u1": c.names}}
+		h := mover{pods: networks("u1", "neta@net1"), nads: neta, names: map[string][]string{"u1": c.names}}
 		res := Handle(t.Context(), protocol.Request{Verb: protocol.VerbPlan, Plan: &req}, h.open, nil)
 		switch {
 		case c.text != "":
@@ -69,7 +69,7 @@ func TestAnswerReserves(t *testing.T) {
 // While the pod's devices are unknown, the error has code 11.
 func TestAnswerNotKnownYet(t *testing.T) {
 	req := planRequest(webArgs)
-	h := mover{source: source{pods: networks("u1", "")}, err: errors.New("not read yet")}
+	h := mover{pods: networks("u1", ""), err: errors.New("not read yet")}
 	res := Handle(t.Context(), protocol.Request{Verb: protocol.VerbPlan, Plan: &req}, h.open, nil)
 	require.NotNil(t, res.Error)
 	assert.EqualValues(t, cnierr.TryLater, res.Error.Code)

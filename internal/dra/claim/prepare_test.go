@@ -57,7 +57,7 @@ func (r *rig) mustPrepare(t testing.TB, claims ...*resourceapi.ResourceClaim) {
 func (r *rig) unprepare(t testing.TB, c *resourceapi.ResourceClaim) error {
 	t.Helper()
 	results, err := r.plugin.UnprepareResourceClaims(t.Context(), []kubeletplugin.NamespacedObject{
-		{UID: c.UID, NamespacedName: types.NamespacedName{Namespace: c.Namespace, Name: c.Name}},
+		{UID: c.UID, Namespace: c.Namespace, Name: c.Name},
 	})
 	if err != nil || len(results) != 1 {
 		t.Fatalf("unprepare: got %v, %v; want one result", results, err)

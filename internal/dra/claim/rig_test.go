@@ -348,7 +348,7 @@ func (cl *cluster) add(claims ...*resourceapi.ResourceClaim) {
 	for _, c := range claims {
 		cl.claims[types.NamespacedName{Namespace: c.Namespace, Name: c.Name}] = c.DeepCopy()
 		for _, r := range c.Status.ReservedFor {
-			cl.pods[r.UID] = &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: r.Name, UID: r.UID}}
+			cl.pods[r.UID] = &corev1.Pod{Namespace: c.Namespace, Name: r.Name, UID: r.UID}
 		}
 	}
 }
@@ -463,7 +463,7 @@ func (r *rig) open(t testing.TB) {
 // newClaim makes an allocated claim c of pod p: each device is a request "net<i>" of pool sriov-pool.
 func newClaim(name, pod string, config map[string]string, devices ...int) *resourceapi.ResourceClaim {
 	c := &resourceapi.ResourceClaim{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name, UID: types.UID("uid-" + name), Generation: 1},
+		Namespace: "default", Name: name, UID: types.UID("uid-" + name), Generation: 1,
 		Status: resourceapi.ResourceClaimStatus{
 			Allocation:  &resourceapi.AllocationResult{},
 			ReservedFor: []resourceapi.ResourceClaimConsumerReference{{Resource: "pods", Name: pod, UID: types.UID("uid-" + pod)}},
@@ -488,10 +488,10 @@ func addConfig(c *resourceapi.ResourceClaim, source resourceapi.AllocationConfig
 	c.Status.Allocation.Devices.Config = append(c.Status.Allocation.Devices.Config, resourceapi.DeviceAllocationConfiguration{
 		Source:   source,
 		Requests: requests,
-		DeviceConfiguration: resourceapi.DeviceConfiguration{Opaque: &resourceapi.OpaqueDeviceConfiguration{
+		Opaque: &resourceapi.OpaqueDeviceConfiguration{
 			Driver:     driver,
 			Parameters: runtime.RawExtension{Raw: []byte(text)},
-		}},
+		},
 	})
 }
 

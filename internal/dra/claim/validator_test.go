@@ -24,7 +24,7 @@ func TestValidatorObjectsToWhatPrepareRefuses(t *testing.T) {
 		{[]string{`{"podIfName":"vf0"}`}, "podIfName"},
 	} {
 		allocated := newClaim("c1", "p1", nil, 0, 1)
-		written := &validate.Claim{Kind: validate.KindClaim, Spec: validate.Spec{Requests: []validate.Request{{Name: "net0"}, {Name: "net1"}}}}
+		written := &validate.Claim{Kind: validate.KindClaim, Requests: []validate.Request{{Name: "net0"}, {Name: "net1"}}}
 		for _, text := range test.entries {
 			addConfig(allocated, fromClaim, driver, text)
 			var e validate.Entry

@@ -198,7 +198,7 @@ func (r *rig) SetStatus(_ context.Context, _ *v2alpha1.CiliumNetworkDriverNodeCo
 // config returns a configuration with count dummy devices.
 func config(generation int64, driverName string, count int, pools ...string) *v2alpha1.CiliumNetworkDriverNodeConfig {
 	c := &v2alpha1.CiliumNetworkDriverNodeConfig{
-		ObjectMeta: metav1.ObjectMeta{Name: node, UID: types.UID("config"), Generation: generation},
+		Name: node, UID: types.UID("config"), Generation: generation,
 		Spec: v2alpha1.CiliumNetworkDriverNodeConfigSpec{
 			DriverName:           driverName,
 			DeviceManagerConfigs: &v2alpha1.DeviceManagerConfigs{Dummy: &v2alpha1.DummyConfig{Enabled: true, Count: count}},

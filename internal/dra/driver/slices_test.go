@@ -32,7 +32,7 @@ func TestDeletedSlicesShow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		name := "networkdriver.cilium.io"
 		slice := &resourceapi.ResourceSlice{
-			ObjectMeta: metav1.ObjectMeta{Name: "s"},
+			Name: "s",
 			Spec: resourceapi.ResourceSliceSpec{
 				Driver:   name,
 				NodeName: new("n1"),

@@ -17,7 +17,6 @@ import (
 	"github.com/vishvananda/netns"
 	corev1 "k8s.io/api/core/v1"
 	resourceapi "k8s.io/api/resource/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/weftnet/weft/api/v2alpha1"
@@ -109,7 +108,7 @@ func (r *real) hangPrepares(t testing.TB) {
 
 func dummyClaim(i int, driver string) *resourceapi.ResourceClaim {
 	return &resourceapi.ResourceClaim{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: fmt.Sprint("busy", i), UID: types.UID(fmt.Sprint("uid-busy", i))},
+		Namespace: "default", Name: fmt.Sprint("busy", i), UID: types.UID(fmt.Sprint("uid-busy", i)),
 		Status: resourceapi.ResourceClaimStatus{
 			Allocation: &resourceapi.AllocationResult{Devices: resourceapi.DeviceAllocationResult{
 				Results: []resourceapi.DeviceRequestAllocationResult{{

@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	resourceapi "k8s.io/api/resource/v1"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
@@ -118,7 +119,7 @@ func checkName(name string) string {
 	if len(id) > resourceapi.DeviceMaxIDLength {
 		return fmt.Sprintf("name is %d bytes, the limit is %d", len(id), resourceapi.DeviceMaxIDLength)
 	}
-	if errs := validation.IsCIdentifier(id); len(errs) > 0 {
+	if errs := content.IsCIdentifier(id); len(errs) > 0 {
 		return "invalid name: " + errs[0]
 	}
 	return ""

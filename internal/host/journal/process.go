@@ -55,7 +55,7 @@ func LockOwners(lock *os.File) ([]LockOwner, error) {
 			continue
 		}
 		if s, err := proc.ReadStat(pid); err == nil {
-			out = append(out, LockOwner{Process: Process{PID: pid, Start: s.Start}, Inherited: inherited})
+			out = append(out, LockOwner{PID: pid, Start: s.Start, Inherited: inherited})
 		}
 	}
 	return out, nil

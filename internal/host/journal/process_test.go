@@ -158,13 +158,13 @@ func TestHolderIsKilled(t *testing.T) {
 			t.Errorf("owner %+v is alive: %t", owner, Alive(owner))
 		}
 	}
-	wantHolders(LockOwner{Process: Process{PID: cmd.Process.Pid}}, LockOwner{Process: Process{PID: child}, Inherited: true})
+	wantHolders(LockOwner{PID: cmd.Process.Pid}, LockOwner{PID: child, Inherited: true})
 	kill(t, cmd)
 	// The delegate still holds the lock.
 	if _, err := s.TryAcquire("k"); !errors.Is(err, ErrBusy) {
 		t.Errorf("got %v", err)
 	}
-	wantHolders(LockOwner{Process: Process{PID: child}, Inherited: true})
+	wantHolders(LockOwner{PID: child, Inherited: true})
 
 	must(t, syscall.Kill(-child, syscall.SIGKILL))
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)

@@ -218,7 +218,7 @@ func (b *realBench) remove(t *testing.T, ns kernel.Namespace, index int) {
 func (b *realBench) other(t *testing.T, ns kernel.Namespace, name string, index int) kernel.Link {
 	t.Helper()
 	must(t, kernel.With(ns, func(_ *kernel.Netns, h *netlink.Handle) error {
-		return h.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: name, Index: index}})
+		return h.LinkAdd(&netlink.Bridge{Name: name, Index: index})
 	}))
 	l, err := b.Link(ns, name)
 	must(t, err)

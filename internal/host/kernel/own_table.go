@@ -127,7 +127,7 @@ func (s ruleSelector) replace(lookups []lookup) (err error) {
 // request encodes the selector, because netlink.RuleAdd omits suppress_prefixlength for a table above 255.
 func (s ruleSelector) request(kind, flags int) *nl.NetlinkRequest {
 	request := nl.NewNetlinkRequest(kind, flags|unix.NLM_F_ACK)
-	request.AddData(&nl.RtMsg{RtMsg: unix.RtMsg{Family: uint8(s.family), Src_len: uint8(s.source.BitLen()), Type: unix.FR_ACT_TO_TBL}})
+	request.AddData(&nl.RtMsg{Family: uint8(s.family), Src_len: uint8(s.source.BitLen()), Type: unix.FR_ACT_TO_TBL})
 	request.AddData(nl.NewRtAttr(unix.FRA_PRIORITY, nl.Uint32Attr(ownTablePriority)))
 	if s.source.IsValid() {
 		request.AddData(nl.NewRtAttr(unix.FRA_SRC, s.source.AsSlice()))

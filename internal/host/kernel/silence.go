@@ -68,7 +68,7 @@ func (n *Netns) SetDiscarding(name string, discard bool) error {
 	} else if err != nil {
 		return err
 	}
-	blackhole := &netlink.GenericQdisc{QdiscType: "blackhole", QdiscAttrs: netlink.QdiscAttrs{LinkIndex: l.Attrs().Index, Parent: netlink.HANDLE_ROOT}}
+	blackhole := &netlink.GenericQdisc{QdiscType: "blackhole", LinkIndex: l.Attrs().Index, Parent: netlink.HANDLE_ROOT}
 	if discard {
 		err = n.handle.QdiscReplace(blackhole)
 	} else {

@@ -28,8 +28,8 @@ func TestStack(t *testing.T) {
 		base, err := h.LinkByName("base")
 		must(t, err)
 		return h.LinkAdd(&netlink.Macvlan{
-			LinkAttrs: netlink.LinkAttrs{Name: "top", ParentIndex: base.Attrs().Index},
-			Mode:      netlink.MACVLAN_MODE_BRIDGE,
+			Name: "top", ParentIndex: base.Attrs().Index,
+			Mode: netlink.MACVLAN_MODE_BRIDGE,
 		})
 	}))
 

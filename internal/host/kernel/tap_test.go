@@ -32,7 +32,7 @@ func listenTap(t *testing.T) (launcher *kernel.Netns, wire *os.File, tap *kernel
 		if err != nil {
 			return err
 		}
-		return h.LinkSetMaster(port, &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "k6t"}})
+		return h.LinkSetMaster(port, &netlink.Bridge{Name: "k6t"})
 	}))
 	tap, err := launcher.ListenTap("tap0", guestMAC)
 	must(t, err)

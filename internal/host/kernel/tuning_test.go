@@ -106,7 +106,7 @@ func TestRestoreDetachesOnlyANewXDPProgram(t *testing.T) {
 			without, err := m.Link(ns, "net1")
 			must(t, err)
 			must(t, kernel.Within(n, func() error {
-				return netlink.LinkSetXdpFdWithFlags(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: without.Index}}, program, mode)
+				return netlink.LinkSetXdpFdWithFlags(&netlink.Device{Index: without.Index}, program, mode)
 			}))
 			with, err := m.Link(ns, "net1")
 			must(t, err)
@@ -160,7 +160,7 @@ func showsMacvlan(t *testing.T, veth bool) {
 	}
 
 	// Older kernels require the name to be free in the caller's namespace too.
-	must(t, netlink.LinkAdd(&netlink.Macvlan{LinkAttrs: netlink.LinkAttrs{Name: "upper0", ParentIndex: master.Attrs().Index, Namespace: netlink.NsFd(target.Fd())}}))
+	must(t, netlink.LinkAdd(&netlink.Macvlan{Name: "upper0", ParentIndex: master.Attrs().Index, Namespace: netlink.NsFd(target.Fd())}))
 	for range 2 { // the second call also searches the host, which then has an ID
 		if diff := cmp.Diff(map[string][]string{"master0": {"macvlan upper0 of a pod"}}, uppers()); diff != "" {
 			t.Errorf("upper links (-want +got):\n%s", diff)

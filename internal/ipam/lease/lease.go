@@ -73,9 +73,9 @@ func NodeLabel(node string) string {
 // Object returns a new lease with its name and labels.
 func Object(space, network string, addr netip.Addr, holders ...Holder) *Lease {
 	l := &Lease{
-		TypeMeta:   metav1.TypeMeta{APIVersion: v1alpha1.GroupVersion().String(), Kind: v1alpha1.LeaseKind},
-		ObjectMeta: metav1.ObjectMeta{Name: Name(space, addr), Labels: map[string]string{v1alpha1.BlockLabel: blockName(space, addr)}},
-		Spec:       v1alpha1.LeaseSpec{Space: space, Address: addr.String(), Network: network, Holders: holders},
+		APIVersion: v1alpha1.GroupVersion().String(), Kind: v1alpha1.LeaseKind,
+		Name: Name(space, addr), Labels: map[string]string{v1alpha1.BlockLabel: blockName(space, addr)},
+		Spec: v1alpha1.LeaseSpec{Space: space, Address: addr.String(), Network: network, Holders: holders},
 	}
 	for _, holder := range holders {
 		l.Labels[NodeLabel(holder.Node)] = ""

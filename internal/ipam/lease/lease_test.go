@@ -13,7 +13,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/stretchr/testify/assert"
-	"k8s.io/apimachinery/pkg/util/validation"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 )
 
 func sample() *Lease {
@@ -67,7 +67,7 @@ func TestRecordedImportedLease(t *testing.T) {
 
 func TestLongNodeName(t *testing.T) {
 	long := strings.Repeat("n", maxLabelName)
-	if errs := validation.IsQualifiedName(NodeLabel(long + "a")); len(errs) > 0 || NodeLabel(long+"a") == NodeLabel(long+"b") {
+	if errs := content.IsLabelKey(NodeLabel(long + "a")); len(errs) > 0 || NodeLabel(long+"a") == NodeLabel(long+"b") {
 		t.Errorf("label %s is ambiguous or invalid: %v", NodeLabel(long+"a"), errs)
 	}
 }

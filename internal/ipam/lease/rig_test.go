@@ -29,7 +29,7 @@ func useOf(pod string, r ipam.Request) Use {
 	r.Interface = "net1"
 	r.Tokens = []string{pod}
 	return Use{
-		Owner:   Owner{Record: pod, Container: pod, Pod: Reference{Namespace: "ns", Name: pod, UID: pod}},
+		Record: pod, Container: pod, Pod: Reference{Namespace: "ns", Name: pod, UID: pod},
 		Request: r,
 		Result:  ipam.Result{Addresses: []ipam.Address{r.Ranges[0].Address(onlyAddr)}},
 	}

@@ -268,7 +268,7 @@ func TestOnlyTheNamesThatAnAgentGivesAreSticky(t *testing.T) {
 		"web-0.net1.copy":             false,
 		"web-1.net1":                  false,
 	} {
-		c := Claim{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: ClaimSpec{Interface: "net1"}}
+		c := Claim{Name: name, Spec: ClaimSpec{Interface: "net1"}}
 
 		assert.Equal(t, want, c.Sticky("web-0"), name)
 	}

@@ -32,7 +32,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func clientset(t *testing.T, server *kubetest.Server) kubernetes.Interface {
 	t.Helper()
-	conn := &clientrest.Config{Host: server.URL(), QPS: -1, ContentConfig: clientrest.ContentConfig{ContentType: "application/json"}}
+	conn := &clientrest.Config{Host: server.URL(), QPS: -1, ContentType: "application/json"}
 	http, err := clientrest.HTTPClientFor(conn)
 	if err != nil {
 		t.Fatal(err)

@@ -61,7 +61,7 @@ func (s *Server) list(req Request, query url.Values) (int, any) {
 	}
 
 	p := page{
-		TypeMeta: runtime.TypeMeta{APIVersion: apiVersion(req.Resource), Kind: kind(req.Resource) + "List"},
+		APIVersion: apiVersion(req.Resource), Kind: kind(req.Resource) + "List",
 		metadata: metav1.ListMeta{ResourceVersion: strconv.Itoa(left.version)},
 		items:    left.items,
 	}

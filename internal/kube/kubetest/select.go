@@ -54,7 +54,7 @@ func Page(request *url.URL, objects ...string) ([]byte, error) {
 		return nil, err
 	}
 
-	list := metav1.List{TypeMeta: metav1.TypeMeta{Kind: "List"}, Items: []runtime.RawExtension{}}
+	list := metav1.List{Kind: "List", Items: []runtime.RawExtension{}}
 	start, _ := strconv.Atoi(query.Get("continue")) // both are 0 if they are missing
 	limit, _ := strconv.Atoi(query.Get("limit"))
 	selected = selected[start:]

@@ -8,12 +8,11 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
 
 func pod(name, version, node string) *corev1.Pod {
-	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, ResourceVersion: version}, Spec: corev1.PodSpec{NodeName: node}}
+	return &corev1.Pod{Name: name, ResourceVersion: version, Spec: corev1.PodSpec{NodeName: node}}
 }
 
 func nodeOf(p *corev1.Pod) *string { return &p.Spec.NodeName }

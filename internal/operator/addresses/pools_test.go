@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/weftnet/weft/internal/ipam/lease"
 	"github.com/weftnet/weft/internal/operator/cache"
@@ -18,7 +17,7 @@ import (
 func TestPools(t *testing.T) {
 	nad := func(name, ipam string) *cache.NAD {
 		config := `{"cniVersion":"1.0.0","name":"n","type":"macvlan","ipam":{` + ipam + `}}`
-		return &cache.NAD{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: name}, Config: config}
+		return &cache.NAD{Namespace: "ns", Name: name, Config: config}
 	}
 	leases := []*lease.Lease{lease.Object("blue", "", netip.MustParseAddr("10.0.0.2"))}
 	for _, addr := range []string{"10.0.0.6", "fd00::1", "10.0.0.3", "10.0.0.1"} {

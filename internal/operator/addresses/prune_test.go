@@ -51,8 +51,8 @@ func (c *claimCluster) Find(_ context.Context, q rest.Query) ([]rest.Object, err
 
 func podWith(phase corev1.PodPhase, networks, status string) *corev1.Pod {
 	return &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: "db-0", Annotations: map[string]string{plan.NetworksAnnotation: networks, plan.StatusAnnotation: status}},
-		Status:     corev1.PodStatus{Phase: phase},
+		Name: "db-0", Annotations: map[string]string{plan.NetworksAnnotation: networks, plan.StatusAnnotation: status},
+		Status: corev1.PodStatus{Phase: phase},
 	}
 }
 
@@ -90,11 +90,11 @@ type pruneRig struct {
 // *>ADDRESS one that stands in for another.
 func newPruneRig(t *testing.T, ipam, ips, owner string) *pruneRig {
 	t.Helper()
-	r := &pruneRig{claimCluster: claimCluster{Memory: lease.NewMemory()}, t: t, ipam: ipam, events: events.NewFakeRecorder(100)}
+	r := &pruneRig{Memory: lease.NewMemory(), t: t, ipam: ipam, events: events.NewFakeRecorder(100)}
 	r.pruner = pruner{store: r, pods: r, delay: lease.DefaultReleaseDelay, events: r.events, log: slog.New(slog.DiscardHandler)}
 	r.pruner.nodeLabels = func(node string) map[string]string { return map[string]string{"zone": node} }
 
-	claim := lease.Claim{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "db-0.net1"}, Spec: lease.ClaimSpec{Network: "data", Interface: "net1"}}
+	claim := lease.Claim{Namespace: "ns", Name: "db-0.net1", Spec: lease.ClaimSpec{Network: "data", Interface: "net1"}}
 	if owner == "VirtualMachine" {
 		claim.Name = "db.net1"
 	}
@@ -285,8 +285,8 @@ func TestAddressMovesOnlyIfBothClaimsSaySo(t *testing.T) {
 				r := newPruneRig(t, dual, c.has, "StatefulSet")
 				r.claims[0].Annotations = map[string]string{"weftnet.github.io/ips": c.chooses}
 				r.claims = append(r.claims, lease.Claim{
-					ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "db-1.net1", UID: "other", Annotations: map[string]string{"weftnet.github.io/ips": c.otherChoice}},
-					Spec:       lease.ClaimSpec{Network: c.network, Interface: "net1"},
+					Namespace: "ns", Name: "db-1.net1", UID: "other", Annotations: map[string]string{"weftnet.github.io/ips": c.otherChoice},
+					Spec: lease.ClaimSpec{Network: c.network, Interface: "net1"},
 				})
 
 				r.keeps(look, "10.0.0.1")
@@ -374,8 +374,8 @@ func TestClaimThatMayNotChooseAnotherAddressKeepsItsOwn(t *testing.T) {
 
 		r.claims[0].Annotations = map[string]string{ipam.ClaimAnnotation: "10.0.0.2"}
 		r.claims = append(r.claims, lease.Claim{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "other", Name: "fixed", UID: "other", Annotations: map[string]string{ipam.ClaimAnnotation: "10.0.0.1"}},
-			Spec:       lease.ClaimSpec{Network: "ns/data"},
+			Namespace: "other", Name: "fixed", UID: "other", Annotations: map[string]string{ipam.ClaimAnnotation: "10.0.0.1"},
+			Spec: lease.ClaimSpec{Network: "ns/data"},
 		})
 
 		r.keeps(2*time.Hour, "10.0.0.1")

@@ -57,10 +57,10 @@ func newCluster(t *testing.T) *cluster {
 	c.pod.ObjectMeta = metav1.ObjectMeta{Namespace: "ns", Name: "db-0", OwnerReferences: []metav1.OwnerReference{owner}}
 
 	claim := lease.Claim{
-		TypeMeta:   metav1.TypeMeta{Kind: "IPAMClaim"},
-		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "db-0.net1"},
-		Spec:       lease.ClaimSpec{Network: "data", Interface: "net1"},
-		Status:     lease.ClaimStatus{IPs: []string{"10.0.0.9/24"}},
+		Kind:      "IPAMClaim",
+		Namespace: "ns", Name: "db-0.net1",
+		Spec:   lease.ClaimSpec{Network: "data", Interface: "net1"},
+		Status: lease.ClaimStatus{IPs: []string{"10.0.0.9/24"}},
 	}
 	c.claim, _ = claim.OwnedBy(owner).Recorded()
 

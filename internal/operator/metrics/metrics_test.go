@@ -30,8 +30,8 @@ func full() *Metrics {
 	m.SetPools([]Pool{{Network: "ns/a", Range: "10.0.0.0/24", Size: 254, Used: 3}})
 	m.SetCertificateExpiry(time.Unix(7, 0))
 	m.SetSource(summaries{
-		{Verdict: assign.Verdict{Config: "a", State: assign.Governed}, Nodes: []string{"n1", "n2"}},
-		{Verdict: assign.Verdict{Config: "b", State: assign.Conflicting}},
+		{Config: "a", State: assign.Governed, Nodes: []string{"n1", "n2"}},
+		{Config: "b", State: assign.Conflicting},
 	})
 	return m
 }

@@ -21,12 +21,12 @@ import (
 )
 
 func nodeObject(name string, labels map[string]string) *cache.Node {
-	return &cache.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}}
+	return &cache.Node{Name: name, Labels: labels}
 }
 
 func cluster(name, role string, generation int64) *clusterConfig {
 	return &clusterConfig{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Generation: generation},
+		Name: name, Generation: generation,
 		Spec: v2alpha1.CiliumNetworkDriverClusterConfigSpec{
 			NodeSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"role": role}},
 			Spec:         &v2alpha1.CiliumNetworkDriverNodeConfigSpec{},
@@ -72,7 +72,7 @@ func TestStore(t *testing.T) {
 		{"a label that counts", func() { relabel("n2", map[string]string{"role": "x"}) }, []string{"node n2"}},
 		{"a status", func() { l.clusterConfigChanged(l.configs["c"], cluster("c", "x", 1)) }, nil},
 		{"a spec", func() { l.clusterConfigChanged(l.configs["c"], cluster("c", "x", 2)) }, []string{"node n1", "node n2"}},
-		{"a node's configuration", func() { l.nodeConfigChanged(nil, &nodeConfig{ObjectMeta: metav1.ObjectMeta{Name: "n1"}}) }, []string{"node n1"}},
+		{"a node's configuration", func() { l.nodeConfigChanged(nil, &nodeConfig{Name: "n1"}) }, []string{"node n1"}},
 		{"one that goes", func() { l.nodeConfigChanged(l.have["n1"], nil) }, []string{"node n1"}},
 		{"a node that goes", func() { l.nodeChanged(nodeObject("n1", nil), nil) }, []string{"node n1"}},
 	} {
@@ -98,12 +98,12 @@ func TestStatus(t *testing.T) {
 		nodes int
 		want  []string
 	}{
-		{"governing", assign.Summary{Verdict: assign.Verdict{State: assign.Governed}, Nodes: names}, maxNodes, []string{"Others True", "Accepted True Valid"}},
-		{"conflicting", assign.Summary{Verdict: assign.Verdict{State: assign.Conflicting}, Message: "why"}, 0, []string{
+		{"governing", assign.Summary{State: assign.Governed, Nodes: names}, maxNodes, []string{"Others True", "Accepted True Valid"}},
+		{"conflicting", assign.Summary{State: assign.Conflicting, Message: "why"}, 0, []string{
 			"Others True", v2alpha1.ConditionConflicting + " True configurationConflict why", "Accepted True Valid",
 		}},
-		{"wrong", assign.Summary{Verdict: assign.Verdict{State: assign.Wrong, Err: errors.New("bad")}}, 0, []string{"Others True", "Accepted False Invalid bad"}},
-		{"both", assign.Summary{Verdict: assign.Verdict{State: assign.Conflicting, Err: errors.New(strings.Repeat("é", maxMessage))}, Message: "why"}, 0, []string{
+		{"wrong", assign.Summary{State: assign.Wrong, Err: errors.New("bad")}, 0, []string{"Others True", "Accepted False Invalid bad"}},
+		{"both", assign.Summary{State: assign.Conflicting, Err: errors.New(strings.Repeat("é", maxMessage)), Message: "why"}, 0, []string{
 			"Others True", v2alpha1.ConditionConflicting + " True configurationConflict why", "Accepted False Invalid " + strings.Repeat("é", maxMessage/2),
 		}},
 	} {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 )
 
@@ -62,7 +61,7 @@ func TestPlaceAddsOnlyWhatIsMissing(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var pod, want corev1.Pod
-			nad := network{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "data"}, retained: strings.Contains(c.want, retained)}
+			nad := network{Namespace: "ns", Name: "data", retained: strings.Contains(c.want, retained)}
 			if c.nad == link {
 				nad.label = "host-link.weftnet.github.io/ns.data"
 			}

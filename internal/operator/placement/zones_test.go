@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 )
 
@@ -76,7 +75,7 @@ func TestPodGoesOnlyToNodesWithARange(t *testing.T) {
 	} {
 		var pod corev1.Pod
 		r.must(yaml.Unmarshal([]byte(c.pod), &pod))
-		networks := []network{{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "data"}, byNode: rangesByNode(c.config)}}
+		networks := []network{{Namespace: "default", Name: "data", byNode: rangesByNode(c.config)}}
 		for range 2 { // the API server may call again
 			if warnings := r.placeByRanges(t.Context(), "default", &pod, networks); termsOf(&pod) != c.want || len(warnings) != c.warnings {
 				t.Errorf("%s: got %q and the warnings %q, want %q and %d", name, termsOf(&pod), warnings, c.want, c.warnings)

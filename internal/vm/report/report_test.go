@@ -26,7 +26,7 @@ func TestWrites(t *testing.T) {
 	own := []vmistatus.Interface{{Name: "default", IP: "10.0.0.5"}}
 	other := []vmistatus.Interface{{Name: "default", IP: "10.0.0.6"}}
 	object := func(version string, value []vmistatus.Interface) *v1.VirtualMachineInstance {
-		vmi := &v1.VirtualMachineInstance{ObjectMeta: metav1.ObjectMeta{ResourceVersion: version}}
+		vmi := &v1.VirtualMachineInstance{ResourceVersion: version}
 		vmi.Status.Interfaces = value
 		return vmi
 	}
@@ -66,7 +66,7 @@ func TestWrites(t *testing.T) {
 // The backoff resets once a write has survived for the longest wait.
 func TestOtherWriterEnds(t *testing.T) {
 	object := func(version int, ip string) *v1.VirtualMachineInstance {
-		vmi := &v1.VirtualMachineInstance{ObjectMeta: metav1.ObjectMeta{ResourceVersion: strconv.Itoa(version)}}
+		vmi := &v1.VirtualMachineInstance{ResourceVersion: strconv.Itoa(version)}
 		vmi.Status.Interfaces = []vmistatus.Interface{{Name: "default", IP: ip}}
 		return vmi
 	}
@@ -274,9 +274,9 @@ func TestWithUnknown(t *testing.T) {
 }
 
 func TestFromPod(t *testing.T) {
-	vmi := &v1.VirtualMachineInstance{ObjectMeta: metav1.ObjectMeta{Namespace: "ns"}}
+	vmi := &v1.VirtualMachineInstance{Namespace: "ns"}
 	multus := func(name, nad string) v1.Network {
-		return v1.Network{Name: name, NetworkSource: v1.NetworkSource{Multus: &v1.MultusNetwork{NetworkName: nad}}}
+		return v1.Network{Name: name, Multus: &v1.MultusNetwork{NetworkName: nad}}
 	}
 	one := func(ip string) []string { return []string{ip} }
 	const (

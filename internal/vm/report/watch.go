@@ -6,7 +6,6 @@ package report
 import (
 	"time"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	v1 "kubevirt.io/api/core/v1"
 
@@ -53,13 +52,11 @@ func (r *Reporter) newCaches() {
 // trim drops unused fields, because a node may have hundreds of large VMIs.
 func trim(vmi *v1.VirtualMachineInstance) *v1.VirtualMachineInstance {
 	kept := &v1.VirtualMachineInstance{
-		ObjectMeta: metav1.ObjectMeta{
-			Namespace:         vmi.Namespace,
-			Name:              vmi.Name,
-			UID:               vmi.UID,
-			ResourceVersion:   vmi.ResourceVersion,
-			DeletionTimestamp: vmi.DeletionTimestamp,
-		},
+		Namespace:         vmi.Namespace,
+		Name:              vmi.Name,
+		UID:               vmi.UID,
+		ResourceVersion:   vmi.ResourceVersion,
+		DeletionTimestamp: vmi.DeletionTimestamp,
 	}
 	kept.Spec.Networks = vmi.Spec.Networks
 	kept.Spec.Domain.Devices.Interfaces = vmi.Spec.Domain.Devices.Interfaces

@@ -40,8 +40,8 @@ func TestDRAAgentWritesOnlyItsOwnSlices(t *testing.T) {
 		{"n1", "renamed.example.com", "n1/fast", ""},
 	} {
 		slice := &resourceapi.ResourceSlice{
-			ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("policy-", i)},
-			Spec:       resourceapi.ResourceSliceSpec{Driver: c.driver, NodeName: &c.node, Pool: resourceapi.ResourcePool{Name: c.pool, ResourceSliceCount: 1}},
+			Name: fmt.Sprint("policy-", i),
+			Spec: resourceapi.ResourceSliceSpec{Driver: c.driver, NodeName: &c.node, Pool: resourceapi.ResourcePool{Name: c.pool, ResourceSliceCount: 1}},
 		}
 		if c.node == "" {
 			slice.Spec.NodeName = nil

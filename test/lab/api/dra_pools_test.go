@@ -188,7 +188,7 @@ func TestDRASlicesAccepted(t *testing.T) {
 					Devices:  s.Devices,
 					Pool:     resourceapi.ResourcePool{Name: name, Generation: 1, ResourceSliceCount: int64(len(p.Slices))},
 				}
-				object := &resourceapi.ResourceSlice{ObjectMeta: metav1.ObjectMeta{GenerateName: "lab-"}, Spec: spec}
+				object := &resourceapi.ResourceSlice{GenerateName: "lab-", Spec: spec}
 				if _, err := kube.ResourceV1().ResourceSlices().Create(t.Context(), object, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}); err != nil {
 					t.Errorf("slice %d of pool %s: %v", i, name, err)
 				}

@@ -130,7 +130,7 @@ func (n *draNode) join() {
 	nodes := n.kube.CoreV1().Nodes()
 	room := corev1.ResourceList{corev1.ResourcePods: resource.MustParse("110"), corev1.ResourceCPU: resource.MustParse("64"), corev1.ResourceMemory: resource.MustParse("64Gi")}
 	made, err := nodes.Create(n.t.Context(), &corev1.Node{
-		ObjectMeta: metav1.ObjectMeta{Name: n.name, Labels: map[string]string{corev1.LabelHostname: n.name}},
+		Name: n.name, Labels: map[string]string{corev1.LabelHostname: n.name},
 		Status: corev1.NodeStatus{
 			Capacity:    room,
 			Allocatable: room,
@@ -156,7 +156,7 @@ func (n *draNode) issue() string {
 	n.t.Helper()
 	pods := n.kube.CoreV1().Pods(agentNamespace)
 	pod, err := pods.Create(n.t.Context(), &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: agentAccount + "-" + n.name},
+		Name: agentAccount + "-" + n.name,
 		Spec: corev1.PodSpec{
 			NodeName:           n.name,
 			ServiceAccountName: agentAccount,

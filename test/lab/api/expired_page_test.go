@@ -26,7 +26,7 @@ func TestListStartsAgainAfterEtcdIsCompacted(t *testing.T) {
 	cp := lab.Cluster(t)
 	namespace := lab.Namespace(t)
 	create := func(name string) (version string) {
-		event := &corev1.Event{ObjectMeta: metav1.ObjectMeta{Name: name}, InvolvedObject: corev1.ObjectReference{Namespace: namespace}}
+		event := &corev1.Event{Name: name, InvolvedObject: corev1.ObjectReference{Namespace: namespace}}
 		event, err := kubernetes.NewForConfigOrDie(cp.Config()).CoreV1().Events(namespace).Create(t.Context(), event, metav1.CreateOptions{})
 		if err != nil {
 			t.Error(err)

@@ -109,8 +109,8 @@ func TestIPAMOperatorAdoptsClaimsOfLiveStatefulSets(t *testing.T) {
 		uids[name] = set.UID
 		pod := r.pod(name+"-0", "Job", "job")
 		_, err = r.admin.CreateClaim(t.Context(), lease.Claim{
-			ObjectMeta: metav1.ObjectMeta{Namespace: r.namespace, Name: pod.Name + ".net1"},
-			Spec:       lease.ClaimSpec{Network: "data", Interface: "net1"},
+			Namespace: r.namespace, Name: pod.Name + ".net1",
+			Spec: lease.ClaimSpec{Network: "data", Interface: "net1"},
 		})
 		r.must(err)
 		_, err = r.allocate(a, pod, req)

@@ -166,8 +166,8 @@ func (r *ipamRig) pod(name, kind string, uid types.UID) lease.Reference {
 	r.t.Helper()
 	owner := metav1.OwnerReference{APIVersion: "example.com/v1", Kind: kind, Name: "owner", UID: uid, Controller: new(true)}
 	p, err := r.kube.CoreV1().Pods(r.namespace).Create(r.t.Context(), &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: name, OwnerReferences: []metav1.OwnerReference{owner}},
-		Spec:       corev1.PodSpec{SchedulerName: "none", Containers: []corev1.Container{{Name: "main", Image: "none"}}},
+		Name: name, OwnerReferences: []metav1.OwnerReference{owner},
+		Spec: corev1.PodSpec{SchedulerName: "none", Containers: []corev1.Container{{Name: "main", Image: "none"}}},
 	}, metav1.CreateOptions{})
 	r.must(err)
 	return lease.Reference{Namespace: r.namespace, Name: name, UID: string(p.UID)}
@@ -181,8 +181,8 @@ func (r *ipamRig) deletePod(pod lease.Reference) {
 func (r *ipamRig) claim(name string) lease.Claim {
 	r.t.Helper()
 	c, err := r.admin.CreateClaim(r.t.Context(), lease.Claim{
-		ObjectMeta: metav1.ObjectMeta{Namespace: r.namespace, Name: name},
-		Spec:       lease.ClaimSpec{Network: "data", Interface: "net1"},
+		Namespace: r.namespace, Name: name,
+		Spec: lease.ClaimSpec{Network: "data", Interface: "net1"},
 	})
 	r.must(err)
 	return c

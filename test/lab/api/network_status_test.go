@@ -67,7 +67,7 @@ func TestTenantCannotWriteNetworkStatus(t *testing.T) {
 	}
 	status := func(value string) string { return fmt.Sprintf(`{"annotations":{%q:%q}}`, networkStatus, value) }
 	create := func(as typedcorev1.PodInterface, value string, owners ...metav1.OwnerReference) func() error {
-		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "new", OwnerReferences: owners}, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Image: "unused"}}}}
+		pod := &corev1.Pod{Name: "new", OwnerReferences: owners, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Image: "unused"}}}}
 		if value != "" {
 			pod.Annotations = map[string]string{networkStatus: value}
 		}

@@ -25,7 +25,7 @@ func BenchmarkOperator(b *testing.B) {
 	const nodes, configs, changes = 5000, 50, 200
 	w := newOperatorWorld(b)
 	everyNode(nodes, func(i int) {
-		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprintf("node-%04d", i), Labels: map[string]string{"role": fmt.Sprint(i % configs)}}}
+		node := &corev1.Node{Name: fmt.Sprintf("node-%04d", i), Labels: map[string]string{"role": fmt.Sprint(i % configs)}}
 		if _, err := w.kube.CoreV1().Nodes().Create(b.Context(), realistic.Node(node), metav1.CreateOptions{}); err != nil {
 			b.Error(err)
 		}

@@ -175,8 +175,8 @@ func TestOperatorWebhook(t *testing.T) {
 	}
 	for annotation, want := range map[string]string{"a, b": "", "a/b/c": "annotation k8s.v1.cni.cncf.io/networks[0]", `[{"name": 1}]`: "annotation k8s.v1.cni.cncf.io/networks[0].name"} {
 		pod := &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{GenerateName: "p-", Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": annotation}},
-			Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Image: "i"}}},
+			GenerateName: "p-", Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": annotation},
+			Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Image: "i"}}},
 		}
 		_, err := r.kube.CoreV1().Pods(r.namespace).Create(t.Context(), pod, dry)
 		assert.Equal(t, want == "", err == nil, "pod that asks for %s: %v", annotation, err)

@@ -42,8 +42,8 @@ func (r *ipamRig) prepareWatches(nodes int) {
 	lab.Apply(r.t, strings.Join(objects, "\n---\n"), "--namespace="+r.namespace)
 	everyNode(nodes, func(i int) {
 		pod := &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Name: nodeName(i), Labels: map[string]string{"app": fmt.Sprint(i / 10)}},
-			Spec:       corev1.PodSpec{NodeName: nodeName(i), Containers: []corev1.Container{{Name: "main", Image: "none"}}},
+			Name: nodeName(i), Labels: map[string]string{"app": fmt.Sprint(i / 10)},
+			Spec: corev1.PodSpec{NodeName: nodeName(i), Containers: []corev1.Container{{Name: "main", Image: "none"}}},
 		}
 		if _, err := r.kube.CoreV1().Pods(r.namespace).Create(r.t.Context(), realistic.Pod(pod), metav1.CreateOptions{}); err != nil {
 			r.t.Error(err)

@@ -70,8 +70,8 @@ func (r *servicesRig) network(subnet string) {
 // service returns a headless Service on data for the pods of an app.
 func (r *servicesRig) service(app string) *corev1.Service {
 	return &corev1.Service{
-		ObjectMeta: metav1.ObjectMeta{Name: app, Annotations: map[string]string{serviceNetwork: "data", serviceSelector: "app=" + app}},
-		Spec:       corev1.ServiceSpec{ClusterIP: "None", Ports: []corev1.ServicePort{{Port: 80, TargetPort: intstr.FromString("sql")}}},
+		Name: app, Annotations: map[string]string{serviceNetwork: "data", serviceSelector: "app=" + app},
+		Spec: corev1.ServiceSpec{ClusterIP: "None", Ports: []corev1.ServicePort{{Port: 80, TargetPort: intstr.FromString("sql")}}},
 	}
 }
 
@@ -89,11 +89,9 @@ func (r *servicesRig) networkStatus(ips string) string {
 func (r *servicesRig) pod(app, name, ips string, ready corev1.ConditionStatus) *corev1.Pod {
 	r.t.Helper()
 	pod, err := r.kube.CoreV1().Pods(r.ns).Create(r.t.Context(), realistic.Pod(&corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{
-			Name:        name,
-			Labels:      map[string]string{"app": app},
-			Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": "data", networkStatus: r.networkStatus(ips)},
-		},
+		Name:        name,
+		Labels:      map[string]string{"app": app},
+		Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": "data", networkStatus: r.networkStatus(ips)},
 		Spec: corev1.PodSpec{
 			NodeName:                      "n1",
 			Hostname:                      name,

@@ -241,8 +241,8 @@ func TestWhereaboutsComparison(t *testing.T) {
 			manifest.WriteString(r.pod(name) + takeoverNAD(name, k.String()))
 		}
 	}
-	compare("upper-half", whereaboutsKeys{whereaboutsRange: whereaboutsRange{Range: "fd73:1:1:1::/64", Start: "fd73:1:1:1:7fff:ffff:ffff:fffd", Exclude: []string{"fd73:1:1:1:8000::/65"}}})
-	compare("final-colon", whereaboutsKeys{whereaboutsRange: whereaboutsRange{Range: "fd73:2:1:1:1::-fd73:2:1:1:1::1/64"}})
+	compare("upper-half", whereaboutsKeys{Range: "fd73:1:1:1::/64", Start: "fd73:1:1:1:7fff:ffff:ffff:fffd", Exclude: []string{"fd73:1:1:1:8000::/65"}})
+	compare("final-colon", whereaboutsKeys{Range: "fd73:2:1:1:1::-fd73:2:1:1:1::1/64"})
 	for id := range 60 {
 		compare(fmt.Sprint("generated-", id), generateWhereaboutsKeys(id))
 	}
@@ -266,7 +266,7 @@ func TestWhereaboutsComparison(t *testing.T) {
 	}
 
 	// whereabouts forgets offsets this large, so it can serve one interface per pod and no export.
-	half := whereaboutsKeys{Path: flatFile, whereaboutsRange: whereaboutsRange{Range: "fd73:3::/64", Exclude: []string{"fd73:3::/65"}}}
+	half := whereaboutsKeys{Path: flatFile, Range: "fd73:3::/64", Exclude: []string{"fd73:3::/65"}}
 	want, got := r.whereaboutsResults(binaries.Path("cmd"), "lower-half", half), weftResults(t, half)
 	if len(want) == 0 || len(got) != comparedADDs || !cmp.Equal(want[0], got[0]) {
 		t.Errorf("%s: whereabouts gives %v, Weft %v", half, want, got)

@@ -59,14 +59,12 @@ func healthy() audit.Snapshot {
 		net1 := audit.Link{Name: "net1", MAC: "b", Addresses: addresses("10.70.0.%d", n)}
 		s.Sandboxes = append(s.Sandboxes, audit.Sandbox{Node: "n1", Path: name, Links: []audit.Link{eth0, net1}})
 		s.Pods = append(s.Pods, corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{
-				Namespace: "ns",
-				Name:      name,
-				UID:       types.UID(name),
-				Annotations: map[string]string{networks: "data", status: fmt.Sprintf(
-					`[{"interface":"eth0","mac":"a","ips":["%s"],"default":true},{"name":"ns/data","interface":"net1","mac":"b","ips":["%s"]}]`,
-					eth0.Addresses[0], net1.Addresses[0])},
-			},
+			Namespace: "ns",
+			Name:      name,
+			UID:       types.UID(name),
+			Annotations: map[string]string{networks: "data", status: fmt.Sprintf(
+				`[{"interface":"eth0","mac":"a","ips":["%s"],"default":true},{"name":"ns/data","interface":"net1","mac":"b","ips":["%s"]}]`,
+				eth0.Addresses[0], net1.Addresses[0])},
 			Spec:   corev1.PodSpec{NodeName: "n1"},
 			Status: corev1.PodStatus{Phase: corev1.PodRunning, PodIP: eth0.Addresses[0].String()},
 		})
@@ -74,8 +72,8 @@ func healthy() audit.Snapshot {
 			s.Pods[1].OwnerReferences = []metav1.OwnerReference{{Kind: "StatefulSet", Controller: new(true)}}
 		}
 		s.Slices = append(s.Slices, discoveryv1.EndpointSlice{
-			ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{discoveryv1.LabelServiceName: "data"}},
-			Endpoints:  []discoveryv1.Endpoint{{Addresses: []string{net1.Addresses[0].String()}}},
+			Labels:    map[string]string{discoveryv1.LabelServiceName: "data"},
+			Endpoints: []discoveryv1.Endpoint{{Addresses: []string{net1.Addresses[0].String()}}},
 		})
 
 		var l audit.Lease

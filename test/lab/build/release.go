@@ -25,7 +25,7 @@ type Release struct {
 // Release builds a commit from the repository's history unless it is already cached.
 func (b Builder) Release(ctx context.Context, commit string) (Release, error) {
 	dir := filepath.Join(b.Cache(), "release-"+commit)
-	r := Release{Set: Set{Dir: filepath.Join(dir, "bin")}, Commit: commit, Chart: filepath.Join(dir, "chart"), Image: filepath.Join(dir, "release.tar")}
+	r := Release{Dir: filepath.Join(dir, "bin"), Commit: commit, Chart: filepath.Join(dir, "chart"), Image: filepath.Join(dir, "release.tar")}
 	unlock, err := b.lock(ctx, "release")
 	if err != nil {
 		return Release{}, err

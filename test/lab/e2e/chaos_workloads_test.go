@@ -132,12 +132,12 @@ type workload struct {
 
 func (c *chaos) createWorkloads() {
 	c.networks = []*chaosNetwork{
-		{Network: audit.Network{Name: "storage", Subnets: subnets("10.70.0.0/26", "fd00:70::/122"), Leased: true, Sticky: true}, order: "lowest"},
-		{Network: audit.Network{Name: "backend", Subnets: subnets("10.71.0.0/26", "fd00:71::/122"), Leased: true, Sticky: true}, order: "lowest", bridge: true},
-		{Network: audit.Network{Name: "extra", Subnets: subnets("10.72.0.0/26"), Leased: true}, order: "random", sbr: true},
-		{Network: audit.Network{Name: "legacy", Subnets: subnets("10.73.0.0/26")}, order: "lowest"},
+		{Name: "storage", Subnets: subnets("10.70.0.0/26", "fd00:70::/122"), Leased: true, Sticky: true, order: "lowest"},
+		{Name: "backend", Subnets: subnets("10.71.0.0/26", "fd00:71::/122"), Leased: true, Sticky: true, order: "lowest", bridge: true},
+		{Name: "extra", Subnets: subnets("10.72.0.0/26"), Leased: true, order: "random", sbr: true},
+		{Name: "legacy", Subnets: subnets("10.73.0.0/26"), order: "lowest"},
 		{
-			Network: audit.Network{Name: "lan", Subnets: subnets("10.74.0.0/26"), Leased: true}, order: "lowest",
+			Name: "lan", Subnets: subnets("10.74.0.0/26"), Leased: true, order: "lowest",
 			gateway: netip.MustParseAddr("10.74.0.1"), fixed: netip.MustParseAddr("10.74.0.2"),
 		},
 	}

@@ -111,7 +111,7 @@ func (r *machineRig) dpdk() {
 		c := &pod.Spec.Containers[0]
 		c.SecurityContext.Capabilities.Add = []corev1.Capability{"IPC_LOCK"}
 		c.VolumeMounts = []corev1.VolumeMount{{Name: "dpdk", MountPath: "/dpdk", ReadOnly: true}}
-		pod.Spec.Volumes = []corev1.Volume{{Name: "dpdk", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: "/opt/dpdk"}}}}
+		pod.Spec.Volumes = []corev1.Volume{{Name: "dpdk", HostPath: &corev1.HostPathVolumeSource{Path: "/opt/dpdk"}}}
 	})
 	r.running("peer", "dpdk")
 	r.podPrints("dpdk", `ls /dev/vfio/vfio /dev/vhost-net /dev/net/tun && grep -B1 "${PCIDEVICE_CLAIM0_NET:?}" `+

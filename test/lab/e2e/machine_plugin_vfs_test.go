@@ -110,7 +110,7 @@ func (r *pluginRig) collectsAnOrphanedVF() {
 	r.vfNetwork("last", "sriov_b", `"vlan":0,`) // one VF is left of that resource
 	// The kubelet allocates the VF, and then waits for the volume instead of creating a sandbox.
 	pod := r.create("orphan", "last", withVF("sriov_b"), func(pod *corev1.Pod) {
-		pod.Spec.Volumes = []corev1.Volume{{Name: "absent", VolumeSource: corev1.VolumeSource{Secret: &corev1.SecretVolumeSource{SecretName: "absent"}}}}
+		pod.Spec.Volumes = []corev1.Volume{{Name: "absent", Secret: &corev1.SecretVolumeSource{SecretName: "absent"}}}
 		pod.Spec.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "absent", MountPath: "/absent"}}
 	})
 	r.kubeletEvent("orphan", "absent")

@@ -12,7 +12,6 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/weftnet/weft/test/lab"
@@ -109,14 +108,12 @@ func (r *rig) storePeers(count int) {
 		name := fmt.Sprint("peer", i)
 		status := fmt.Sprintf(`[{"name":"%s/lan","interface":"net1","ips":["%s"]}]`, r.ns, address)
 		return &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{
-				Name:        name,
-				UID:         types.UID(name),
-				Labels:      map[string]string{"team": "blue"},
-				Annotations: map[string]string{"k8s.v1.cni.cncf.io/network-status": status},
-			},
-			Spec:   corev1.PodSpec{NodeName: "elsewhere", Containers: []corev1.Container{{Name: "c", Image: "unused"}}},
-			Status: corev1.PodStatus{Phase: corev1.PodRunning},
+			Name:        name,
+			UID:         types.UID(name),
+			Labels:      map[string]string{"team": "blue"},
+			Annotations: map[string]string{"k8s.v1.cni.cncf.io/network-status": status},
+			Spec:        corev1.PodSpec{NodeName: "elsewhere", Containers: []corev1.Container{{Name: "c", Image: "unused"}}},
+			Status:      corev1.PodStatus{Phase: corev1.PodRunning},
 		}
 	})
 }

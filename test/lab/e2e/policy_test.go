@@ -101,7 +101,7 @@ func TestPolicy(t *testing.T) {
 // startSamplePods spreads the pods over the nodes, and returns the paths of their network namespaces.
 func (r *rig) startSamplePods(sample *policySample) (paths []string) {
 	for name, labels := range sample.Namespaces {
-		if _, err := r.kube.CoreV1().Namespaces().Create(r.t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}}, metav1.CreateOptions{}); err != nil {
+		if _, err := r.kube.CoreV1().Namespaces().Create(r.t.Context(), &corev1.Namespace{Name: name, Labels: labels}, metav1.CreateOptions{}); err != nil {
 			r.t.Fatal(err)
 		}
 		r.t.Cleanup(func() {

@@ -267,8 +267,8 @@ type sitePod struct {
 func (s *server) start(name, networks string, tags ...int) *sitePod {
 	s.t.Helper()
 	pod := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{GenerateName: name + "-"},
-		Spec:       corev1.PodSpec{NodeName: s.node.Name, Containers: []corev1.Container{{Name: "main", Image: "none"}}},
+		GenerateName: name + "-",
+		Spec:         corev1.PodSpec{NodeName: s.node.Name, Containers: []corev1.Container{{Name: "main", Image: "none"}}},
 	}
 	link := "eth0"
 	if networks != "" {

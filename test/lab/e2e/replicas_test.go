@@ -149,7 +149,7 @@ func (r *rig) placesAGrowingDeployment(planned bool, end func()) {
 }
 
 func (r *rig) evictReplica(pod *corev1.Pod) {
-	eviction := &policyv1.Eviction{ObjectMeta: metav1.ObjectMeta{Name: pod.Name}}
+	eviction := &policyv1.Eviction{Name: pod.Name}
 	r.wait("the disruption budget", func() error { return r.kube.CoreV1().Pods(agentNamespace).EvictV1(r.ctx(), eviction) })
 	r.replicas()
 }

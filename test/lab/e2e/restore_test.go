@@ -99,7 +99,7 @@ func (r *restoreRig) restoresWithoutStatus() {
 	r.awaitHolders(ips, noLease)
 
 	restore := func(namespace string) {
-		c := lease.Claim{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: backup.Name, Annotations: backup.Annotations}, Spec: backup.Spec}
+		c := lease.Claim{Namespace: namespace, Name: backup.Name, Annotations: backup.Annotations, Spec: backup.Spec}
 		if _, err := r.store.CreateClaim(r.t.Context(), c); err != nil {
 			r.t.Fatal(err)
 		}

@@ -130,7 +130,7 @@ func (r *rig) kubectl(args ...string) string {
 // podSpec returns a busybox pod on the rig's node, with no termination grace period.
 func (r *rig) podSpec(name, networks string, change ...func(*corev1.Pod)) *corev1.Pod {
 	pod := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: r.ns, Name: name},
+		Namespace: r.ns, Name: name,
 		Spec: corev1.PodSpec{
 			NodeName:                      r.node.Name,
 			TerminationGracePeriodSeconds: new(int64(0)),

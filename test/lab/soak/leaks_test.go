@@ -165,7 +165,7 @@ func (r *rig) testLeakChecks(t *testing.T) {
 	defer twin.netlink.Close()
 	address, err := netlink.ParseAddr(forgotten.held[0] + "/32")
 	check(t, err)
-	check(t, twin.netlink.AddrAdd(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}}, address))
+	check(t, twin.netlink.AddrAdd(&netlink.Device{Name: "lo"}, address))
 	reports(t, r.call(t.Context(), twin, add, never), errDuplicate)
 
 	ctx, fail := context.WithCancelCause(t.Context())

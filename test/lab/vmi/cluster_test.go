@@ -127,7 +127,7 @@ func (c *cluster) schedule(node string) (pod *corev1.Pod) {
 		pod = &list.Items[0]
 		return nil
 	})
-	binding := &corev1.Binding{ObjectMeta: metav1.ObjectMeta{Name: pod.Name}, Target: corev1.ObjectReference{Name: node}}
+	binding := &corev1.Binding{Name: pod.Name, Target: corev1.ObjectReference{Name: node}}
 	check(c.t, c.pods.Bind(c.t.Context(), binding, metav1.CreateOptions{}))
 	return pod
 }

@@ -194,8 +194,8 @@ func (r *migrationRig) finishMigration(migration string, target *sandbox, nics .
 func (r *migrationRig) newOther(network string) *sandbox {
 	r.t.Helper()
 	pod, err := r.pods.Create(r.t.Context(), &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{GenerateName: "other-", Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": network}},
-		Spec:       corev1.PodSpec{NodeName: r.nodes[0].Name, Containers: []corev1.Container{{Name: "main", Image: "none"}}},
+		GenerateName: "other-", Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": network},
+		Spec: corev1.PodSpec{NodeName: r.nodes[0].Name, Containers: []corev1.Container{{Name: "main", Image: "none"}}},
 	}, metav1.CreateOptions{})
 	check(r.t, err)
 	return r.newSandbox(r.nodes[0], pod)

@@ -28,7 +28,7 @@ type sandbox struct {
 // newSandbox creates a pod's namespaces.
 func (r *migrationRig) newSandbox(node *lab.NestedNode, pod *corev1.Pod) *sandbox {
 	r.t.Helper()
-	s := &sandbox{node: node, Sandbox: lab.Sandbox{ID: fmt.Sprintf("%x", sha256.Sum256([]byte(pod.UID))), NetNS: "/run/netns/" + pod.Name, Pod: pod}}
+	s := &sandbox{node: node, ID: fmt.Sprintf("%x", sha256.Sum256([]byte(pod.UID))), NetNS: "/run/netns/" + pod.Name, Pod: pod}
 	r.script(node.Namespaces, "ip netns add "+pod.Name)
 	var err error
 	s.Namespaces, err = r.machine.Hold(r.t.Context(), node.Enter()+" nsenter -n"+s.NetNS+" unshare -m",

@@ -18,7 +18,6 @@ import (
 
 	"github.com/weftnet/weft/internal/agent/cni/applier"
 	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
-	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/protocol/apply"
 	"github.com/weftnet/weft/internal/cni/record"
@@ -49,8 +48,8 @@ func newRunner(annotation string) *runner {
 				Finished: true,
 				Body:     record.Body{Host: "host"},
 				Attachments: []record.Attachment{
-					{Attachment: plan.Attachment{Network: "pods", IfName: "eth0", Default: true}, Attempted: true, Done: true},
-					{Attachment: plan.Attachment{Network: "ns/neta", IfName: "net1", Selected: true}, Attempted: true, Done: true},
+					{Network: "pods", IfName: "eth0", Default: true, Attempted: true, Done: true},
+					{Network: "ns/neta", IfName: "net1", Selected: true, Attempted: true, Done: true},
 				},
 			},
 			PodNamespace: "ns",
@@ -92,9 +91,9 @@ func (r *runner) has(pairs ...string) {
 	inner.Attachments = inner.Attachments[:1:1]
 	for i := 0; i < len(pairs); i += 2 {
 		inner.Attachments = append(inner.Attachments, record.Attachment{
-			Attachment: plan.Attachment{Network: pairs[i], Asked: pairs[i+1], Selected: true},
-			Attempted:  true,
-			Done:       true,
+			Network: pairs[i], Asked: pairs[i+1], Selected: true,
+			Attempted: true,
+			Done:      true,
 		})
 	}
 	r.sandbox = &now

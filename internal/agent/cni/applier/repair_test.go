@@ -16,7 +16,6 @@ import (
 	"github.com/weftnet/weft/internal/agent/cni/applier"
 	"github.com/weftnet/weft/internal/agent/cni/linkwatch"
 	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
-	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/protocol/apply"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/host/journal"
@@ -33,10 +32,11 @@ func (n *lossyNode) lose(network string, pods int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for i := range pods {
-		n.losses = append(n.losses, linkwatch.Loss{Repairable: true, Interface: linkwatch.Interface{
+		n.losses = append(n.losses, linkwatch.Loss{
+			Repairable: true,
 			Sandbox:    &recordwatch.Sandbox{Sandbox: &record.Sandbox{Key: journal.Key(fmt.Sprint(network, "-", i))}},
-			Attachment: &record.Attachment{Attachment: plan.Attachment{Network: network, IfName: "net1"}},
-		}})
+			Attachment: &record.Attachment{Network: network, IfName: "net1"},
+		})
 	}
 }
 

@@ -21,7 +21,7 @@ import (
 )
 
 func TestPodWithoutRecord(t *testing.T) {
-	early := applier.UnreportedPod{PodRef: planner.PodRef{Namespace: "ns", Name: "early", UID: "e"}, RuntimeUID: "e"}
+	early := applier.UnreportedPod{Namespace: "ns", Name: "early", UID: "e", RuntimeUID: "e"}
 	ownPrimary, static := early, early
 	ownPrimary.OwnPrimary = true
 	static.RuntimeUID = "u" // the runner has a record of UID u

@@ -14,11 +14,11 @@ import (
 )
 
 func bridgeLink(index int, name string, filters bool) *kernel.HostLink {
-	return &kernel.HostLink{Link: kernel.Link{Index: index, Name: name, Kind: "bridge"}, FiltersVLANs: filters, DefaultPVID: 1}
+	return &kernel.HostLink{Index: index, Name: name, Kind: "bridge", FiltersVLANs: filters, DefaultPVID: 1}
 }
 
 func portLink(index int, name, kind string) *kernel.HostLink {
-	return &kernel.HostLink{Link: kernel.Link{Index: index, Name: name, Kind: kind}, MasterIndex: 1}
+	return &kernel.HostLink{Index: index, Name: name, Kind: kind, MasterIndex: 1}
 }
 
 // reportedVLANs returns the JSON of State.VLANs.

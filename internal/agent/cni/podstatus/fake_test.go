@@ -332,10 +332,10 @@ func sandbox(id, name, uid, address string, more ...string) *recordwatch.Sandbox
 	for i, network := range append([]string{"defnet", "default/neta"}, more...) {
 		ifName := fmt.Sprint("eth", i)
 		s.Attachments = append(s.Attachments, record.Attachment{
-			Attachment: plan.Attachment{Network: network, IfName: ifName, Default: i == 0, Conf: netconf.Network{CNIVersion: "1.0.0"}},
-			Attempted:  true,
-			Done:       true,
-			Result:     fmt.Appendf(nil, `{"cniVersion":"1.0.0","interfaces":[{"name":%q,"sandbox":"/n"}],"ips":[{"address":%q,"interface":0}]}`, ifName, address),
+			Network: network, IfName: ifName, Default: i == 0, Conf: netconf.Network{CNIVersion: "1.0.0"},
+			Attempted: true,
+			Done:      true,
+			Result:    fmt.Appendf(nil, `{"cniVersion":"1.0.0","interfaces":[{"name":%q,"sandbox":"/n"}],"ips":[{"address":%q,"interface":0}]}`, ifName, address),
 		})
 	}
 	return s

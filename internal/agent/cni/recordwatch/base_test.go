@@ -54,9 +54,11 @@ func TestBaseIsTheHostLinkThatAnInterfaceDependsOn(t *testing.T) {
 }
 
 func attached(ifName, plugin, conf, result string, link *record.Link) record.Attachment {
-	a := record.Attachment{Done: true, Result: []byte(result), Link: link}
-	a.IfName = ifName
-	a.Conf = netconf.Network{CNIVersion: "1.0.0", Plugins: []netconf.Plugin{{Type: plugin, Conf: []byte(conf)}}}
+	a := record.Attachment{
+		Done: true, Result: []byte(result), Link: link,
+		IfName: ifName,
+		Conf:   netconf.Network{CNIVersion: "1.0.0", Plugins: []netconf.Plugin{{Type: plugin, Conf: []byte(conf)}}},
+	}
 	return a
 }
 

@@ -273,12 +273,12 @@ func addResults(known []Attachment, root *os.Root, containerID, ifName string) (
 			errs = append(errs, err)
 			continue
 		}
-		a := Attachment{Attachment: plan.Attachment{
+		a := Attachment{
 			Network: network.Name,
 			IfName:  f.IfName,
 			Default: f.IfName == ifName,
 			Conf:    network,
-		}}
+		}
 		a.apply(&f)
 		if a.Default {
 			known = slices.Insert(known, 0, a)

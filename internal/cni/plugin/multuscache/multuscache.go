@@ -23,7 +23,6 @@ import (
 	"strconv"
 
 	"github.com/weftnet/weft/internal/cni/netconf"
-	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/selection"
 )
 
@@ -130,7 +129,7 @@ func (e *Entry) attachment(podNetwork string) (Attachment, error) {
 	if name := path.Base(e.Name); network.Name == "" && netconf.NetworkName(name) == nil {
 		network.Name = name
 	}
-	return Attachment{Attachment: plan.Attachment{
+	return Attachment{
 		Network:       cmp.Or(e.Name, network.Name),
 		IfName:        e.ifName(podNetwork),
 		Default:       e.Index == 0,
@@ -139,7 +138,7 @@ func (e *Entry) attachment(podNetwork string) (Attachment, error) {
 		Gateways:      e.Gateways,
 		DeviceID:      e.DeviceID,
 		ResourceName:  e.ResourceName,
-	}}, nil
+	}, nil
 }
 
 // runtimeConfig rebuilds the capability arguments. Multus does not store port mappings and bandwidth

@@ -20,7 +20,6 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/weftnet/weft/internal/cni/netconf"
-	"github.com/weftnet/weft/internal/cni/plan"
 )
 
 const id = "0123abcd"
@@ -141,34 +140,32 @@ func TestLoadWithResults(t *testing.T) {
 	must(t, err)
 	wantAttachments(t, got, []Attachment{
 		{
-			Attachment: plan.Attachment{Network: "defnet", IfName: "eth0", Default: true, Conf: defnet, Args: "IgnoreUnknown=1;K8S_POD_NAME=web"},
-			Result:     []byte(result),
-		},
-		{
-			Attachment: plan.Attachment{
-				Network: "default/neta", IfName: "net1", Conf: neta,
-				RuntimeConfig: map[string]json.RawMessage{"portMappings": json.RawMessage(`[{"hostPort":1}]`), "n": json.RawMessage("1.0")},
-			},
+			Network: "defnet", IfName: "eth0", Default: true, Conf: defnet, Args: "IgnoreUnknown=1;K8S_POD_NAME=web",
 			Result: []byte(result),
 		},
 		{
-			Attachment: plan.Attachment{Network: "other/netc", IfName: "foo0", Conf: network("netc", netconf.Plugin{Type: "pc", Conf: []byte(noName)})},
-			Result:     []byte(`{"cniVersion":"0.2.0","ip4":{"ip":"10.0.0.3/24"}}`),
+			Network: "default/neta", IfName: "net1", Conf: neta,
+			RuntimeConfig: map[string]json.RawMessage{"portMappings": json.RawMessage(`[{"hostPort":1}]`), "n": json.RawMessage("1.0")},
+			Result:        []byte(result),
+		},
+		{
+			Network: "other/netc", IfName: "foo0", Conf: network("netc", netconf.Plugin{Type: "pc", Conf: []byte(noName)}),
+			Result: []byte(`{"cniVersion":"0.2.0","ip4":{"ip":"10.0.0.3/24"}}`),
 		},
 	})
 }
 
 func TestLoadWithoutGoodResults(t *testing.T) {
 	want := []Attachment{
-		{Attachment: plan.Attachment{Network: "defnet", IfName: "if0", Default: true, Conf: defnet}},
-		{Attachment: plan.Attachment{
+		{Network: "defnet", IfName: "if0", Default: true, Conf: defnet},
+		{
 			Network: "default/neta", IfName: "net1", Conf: neta, DeviceID: "0000:03:02.0", ResourceName: "ex.com/vf",
 			Gateways: []netip.Addr{netip.MustParseAddr("10.2.0.1")},
 			RuntimeConfig: map[string]json.RawMessage{
 				"mac": json.RawMessage(`"02:00:00:00:00:09"`), "ips": json.RawMessage(`["10.2.0.2/24"]`),
 				"deviceID": json.RawMessage(`"0000:03:02.0"`), "infinibandGUID": json.RawMessage(`"<guid>"`),
 			},
-		}},
+		},
 	}
 	file := list(scratchEntry("defnet", confA, ""), scratchEntry("default/neta", confB,
 		`"macRequest":"02:00:00:00:00:09","ipRequest":["10.2.0.2/24"],"infinibandGUIDRequest":"<guid>","default-route":["10.2.0.1"],"deviceID":"0000:03:02.0","resourceName":"ex.com/vf",`))
@@ -201,8 +198,8 @@ func TestLoadFromResultsAlone(t *testing.T) {
 		"results/broken-" + id + "-net2":   `{"kind":`,
 	}
 	want := []Attachment{
-		{Attachment: plan.Attachment{Network: "defnet", IfName: "eth0", Default: true, Conf: defnet}},
-		{Attachment: plan.Attachment{Network: "neta", IfName: "net1", Conf: neta}},
+		{Network: "defnet", IfName: "eth0", Default: true, Conf: defnet},
+		{Network: "neta", IfName: "net1", Conf: neta},
 	}
 	for name, more := range map[string]map[string]string{"lost": {}, "torn": {id: `[{"Conf":`}} {
 		t.Run(name, func(t *testing.T) {
@@ -231,7 +228,7 @@ func TestLoadNothing(t *testing.T) {
 func TestLoadKeepsTheGoodOnes(t *testing.T) {
 	dir := write(t, map[string]string{id: list(scratchEntry("x", `{"type":"../evil"}`, ""), scratchEntry("y", `{bad`, ""), "7", scratchEntry("default/neta", confB, ""))})
 	got, err := Load(dir, id, "eth0")
-	wantAttachments(t, got, []Attachment{{Attachment: plan.Attachment{Network: "default/neta", IfName: "net3", Conf: neta}}})
+	wantAttachments(t, got, []Attachment{{Network: "default/neta", IfName: "net3", Conf: neta}})
 	for _, want := range []string{"element 0", "element 1", "element 2"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("error %v does not name %s", err, want)
@@ -262,9 +259,9 @@ func TestTornScratchFileFallsBackToResults(t *testing.T) {
 		t.Errorf("error is %v", err)
 	}
 	wantAttachments(t, got, []Attachment{
-		{Attachment: plan.Attachment{Network: "defnet", IfName: "eth0", Default: true, Conf: defnet}, Result: []byte(`{"r":"eth0"}`)},
-		{Attachment: plan.Attachment{Network: "neta", IfName: "net9", Conf: neta}, Result: []byte(`{"r":"net9"}`)},
-		{Attachment: plan.Attachment{Network: "neta", IfName: "net10", Conf: neta}, Result: []byte(`{"r":"net10"}`)},
+		{Network: "defnet", IfName: "eth0", Default: true, Conf: defnet, Result: []byte(`{"r":"eth0"}`)},
+		{Network: "neta", IfName: "net9", Conf: neta, Result: []byte(`{"r":"net9"}`)},
+		{Network: "neta", IfName: "net10", Conf: neta, Result: []byte(`{"r":"net10"}`)},
 	})
 
 	must(t, Remove(dir, id))
@@ -283,8 +280,8 @@ func TestScratchFileIsCompletedFromResults(t *testing.T) {
 	cache := func(conf, ifName string) string {
 		return `{"kind":"cniCacheV1","containerId":"` + id + `","config":"` + base(conf) + `","ifName":"` + ifName + `"}`
 	}
-	eth0 := Attachment{Attachment: plan.Attachment{Network: "defnet", IfName: "eth0", Default: true, Conf: defnet}}
-	net1 := Attachment{Attachment: plan.Attachment{Network: "neta", IfName: "net1", Conf: neta}}
+	eth0 := Attachment{Network: "defnet", IfName: "eth0", Default: true, Conf: defnet}
+	net1 := Attachment{Network: "neta", IfName: "net1", Conf: neta}
 	named := net1
 	named.Network = "default/neta"
 	for text, want := range map[string][]Attachment{
@@ -320,7 +317,7 @@ func TestStrippedConflistIsRestored(t *testing.T) {
 			}), id, "eth0")
 			must(t, err)
 			conf := network("pods", netconf.Plugin{Type: "bridge", Conf: []byte(bridge)}, netconf.Plugin{Type: "tuning", Conf: []byte(tt.wantTuning)})
-			wantAttachments(t, got, []Attachment{{Attachment: plan.Attachment{Network: "pods", IfName: "eth0", Default: true, Conf: conf}}})
+			wantAttachments(t, got, []Attachment{{Network: "pods", IfName: "eth0", Default: true, Conf: conf}})
 		})
 	}
 }

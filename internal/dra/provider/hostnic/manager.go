@@ -127,7 +127,7 @@ func (m *Manager) usable(name string, links []kernel.Link) (d Device, link kerne
 
 // newDevice describes one of the host's links. f is zero unless it is a PCI function's.
 func newDevice(link kernel.Link, f pci.Function, links []kernel.Link) Device {
-	d := Device{IfName: link.Name, Parent: link.Parent, PermMAC: link.PermMAC.String(), Topology: device.Topology{NUMANode: -1}}
+	d := Device{IfName: link.Name, Parent: link.Parent, PermMAC: link.PermMAC.String(), NUMANode: -1}
 	if f.Addr != "" {
 		d.Addr = f.Addr
 		d.Driver = f.Driver
@@ -143,7 +143,7 @@ func newDevice(link kernel.Link, f pci.Function, links []kernel.Link) Device {
 
 // RestoreDevice implements device.Manager.
 func (m *Manager) RestoreDevice(data json.RawMessage) (device.Device, error) {
-	d := Device{Topology: device.Topology{NUMANode: -1}}
+	d := Device{NUMANode: -1}
 	if err := json.Unmarshal(data, &d); err != nil {
 		return nil, fmt.Errorf("read host interface: %w", err)
 	}
@@ -165,7 +165,7 @@ type saved struct {
 func decode(dev device.Device, data device.Saved) (d Device, s saved) {
 	d, _ = dev.(Device)
 	if err := json.Unmarshal(data, &s); err != nil {
-		s = saved{LinkState: kernel.LinkState{Name: d.IfName}}
+		s = saved{Name: d.IfName}
 	}
 	return d, s
 }

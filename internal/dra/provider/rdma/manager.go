@@ -133,7 +133,7 @@ func (m *Manager) describe(info pci.RDMAInfo) Device {
 		LinkLayer: info.LinkLayer,
 		IfName:    info.Netdev,
 		Addr:      info.PCI,
-		Topology:  device.Topology{NUMANode: -1},
+		NUMANode:  -1,
 		portState: info.PortState,
 		verbs:     info.Verbs,
 		cm:        info.CM,
@@ -170,7 +170,7 @@ func (m *Manager) current(dev device.Device, fresh bool) (Device, error) {
 
 // RestoreDevice implements device.Manager.
 func (m *Manager) RestoreDevice(data json.RawMessage) (device.Device, error) {
-	d := Device{Topology: device.Topology{NUMANode: -1}}
+	d := Device{NUMANode: -1}
 	if err := json.Unmarshal(data, &d); err != nil {
 		return nil, fmt.Errorf("read RDMA device: %w", err)
 	}

@@ -18,7 +18,7 @@ import (
 const vfio = "vfio-pci"
 
 func (f *function) newLink(name string) *link {
-	return &link{Link: kernel.Link{Name: name, MAC: slices.Clone(f.mac), MTU: 1500, Kind: "device", PCI: f.Addr, Parent: "pci/" + string(f.Addr), PermMAC: f.mac}}
+	return &link{Name: name, MAC: slices.Clone(f.mac), MTU: 1500, Kind: "device", PCI: f.Addr, Parent: "pci/" + string(f.Addr), PermMAC: f.mac}
 }
 
 // probe creates a function's link on the host, if its driver has one.
@@ -189,7 +189,7 @@ func (h *Host) setNumVFs(addr pci.Addr, n int) error {
 
 	for id := range n {
 		vf := VFAddr(addr, id)
-		f := &function{Function: pci.Function{
+		f := &function{
 			Addr:     vf,
 			Class:    pf.Class,
 			Vendor:   pf.Vendor,
@@ -198,8 +198,8 @@ func (h *Host) setNumVFs(addr pci.Addr, n int) error {
 			PF:       addr,
 			VFID:     id,
 			NUMANode: pf.NUMANode,
-			PCIeRoot: pf.PCIeRoot,
-		}, name: fmt.Sprintf("%sv%d", pf.name, id), mac: macOf(vf)}
+			PCIeRoot: pf.PCIeRoot, name: fmt.Sprintf("%sv%d", pf.name, id), mac: macOf(vf),
+		}
 		if pf.IOMMUGroup != "" {
 			f.IOMMUGroup = fmt.Sprintf("%s%d", pf.IOMMUGroup, id)
 		}

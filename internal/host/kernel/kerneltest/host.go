@@ -87,7 +87,7 @@ func NewHost() *Host {
 // AddPF adds an igb function whose link is up. With totalVFs 0 it has no SR-IOV.
 func (h *Host) AddPF(addr pci.Addr, name string, totalVFs int) {
 	h.change(func() {
-		f := &function{Function: pci.Function{
+		f := &function{
 			Addr:     addr,
 			Class:    0x020000,
 			Vendor:   "0x8086",
@@ -96,8 +96,8 @@ func (h *Host) AddPF(addr pci.Addr, name string, totalVFs int) {
 			VFID:     -1,
 			TotalVFs: totalVFs,
 			NUMANode: -1,
-			PCIeRoot: "pci" + string(addr[:5]) + "00",
-		}, name: name, mac: macOf(addr)}
+			PCIeRoot: "pci" + string(addr[:5]) + "00", name: name, mac: macOf(addr),
+		}
 		h.functions[addr] = f
 		h.host().add(f.newLink(name)).Up = true
 	})
@@ -163,7 +163,7 @@ func (h *Host) AddNamespace(path string) kernel.Namespace {
 	defer h.mu.Unlock()
 	h.lastID++
 	ns := &namespace{path: path, id: h.lastID, links: map[int]*link{}}
-	ns.add(&link{Link: kernel.Link{Name: "lo", MTU: 65536, Kind: "device"}})
+	ns.add(&link{Name: "lo", MTU: 65536, Kind: "device"})
 	h.namespaces[path] = ns
 	return kernel.Namespace{Path: path, ID: ns.id}
 }

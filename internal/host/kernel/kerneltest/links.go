@@ -330,7 +330,7 @@ func (h *Host) AddDummy(ns kernel.Namespace, name string) (kernel.Link, error) {
 	if err != nil {
 		return kernel.Link{}, fmt.Errorf("add dummy %s: %w", name, err)
 	}
-	l := n.add(&link{Link: kernel.Link{Name: name, MTU: 1500, Kind: "dummy"}})
+	l := n.add(&link{Name: name, MTU: 1500, Kind: "dummy"})
 	l.MAC = macOf(pci.Addr(fmt.Sprintf("%s %s %d", ns.Path, name, l.Index)))
 	return clone(l), nil
 }

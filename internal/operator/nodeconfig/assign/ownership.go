@@ -75,13 +75,11 @@ func Plan(d Decision, spec *v2alpha1.CiliumNetworkDriverNodeConfigSpec, existing
 
 func govern(d Decision, spec *v2alpha1.CiliumNetworkDriverNodeConfigSpec, existing *v2alpha1.CiliumNetworkDriverNodeConfig) Step {
 	want := &v2alpha1.CiliumNetworkDriverNodeConfig{
-		TypeMeta: metav1.TypeMeta{APIVersion: v2alpha1.Group + "/" + v2alpha1.Version, Kind: v2alpha1.NodeConfigKind},
-		ObjectMeta: metav1.ObjectMeta{
-			Name:        d.Node,
-			Labels:      map[string]string{ManagedBy: Manager},
-			Annotations: map[string]string{Cluster: d.Config},
-		},
-		Spec: *spec,
+		APIVersion: v2alpha1.Group + "/" + v2alpha1.Version, Kind: v2alpha1.NodeConfigKind,
+		Name:        d.Node,
+		Labels:      map[string]string{ManagedBy: Manager},
+		Annotations: map[string]string{Cluster: d.Config},
+		Spec:        *spec,
 	}
 	why := fmt.Sprintf("%s applies to the node", d.Config)
 	switch {
@@ -122,8 +120,8 @@ func release(existing *v2alpha1.CiliumNetworkDriverNodeConfig) (Step, error) {
 		return Step{Do: Delete, Why: fmt.Sprintf("%s no longer applies to the node", Owner(existing))}, nil
 	}
 	want := &v2alpha1.CiliumNetworkDriverNodeConfig{
-		TypeMeta:   metav1.TypeMeta{APIVersion: v2alpha1.Group + "/" + v2alpha1.Version, Kind: v2alpha1.NodeConfigKind},
-		ObjectMeta: metav1.ObjectMeta{Name: existing.Name, Labels: maps.Clone(existing.Labels), Annotations: maps.Clone(existing.Annotations)},
+		APIVersion: v2alpha1.Group + "/" + v2alpha1.Version, Kind: v2alpha1.NodeConfigKind,
+		Name: existing.Name, Labels: maps.Clone(existing.Labels), Annotations: maps.Clone(existing.Annotations),
 	}
 	if err := json.Unmarshal([]byte(adopted), &want.Spec); err != nil {
 		return Step{}, fmt.Errorf("annotation %s of %s: %w; fix or remove the annotation", Adopted, existing.Name, err)

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/operator/nodeconfig/assign"
@@ -20,8 +19,8 @@ func spec(pool string) v2alpha1.CiliumNetworkDriverNodeConfigSpec {
 
 func config(pool string, labels, annotations map[string]string) *v2alpha1.CiliumNetworkDriverNodeConfig {
 	return &v2alpha1.CiliumNetworkDriverNodeConfig{
-		ObjectMeta: metav1.ObjectMeta{Name: "n1", Labels: labels, Annotations: annotations},
-		Spec:       spec(pool),
+		Name: "n1", Labels: labels, Annotations: annotations,
+		Spec: spec(pool),
 	}
 }
 
