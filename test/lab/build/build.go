@@ -117,11 +117,11 @@ func (b Builder) Plugins(ctx context.Context) (Set, error) {
 	})
 }
 
-// Helm builds the Helm version that the chart tests use.
+// Helm builds the helm command.
 func (b Builder) Helm(ctx context.Context) (Set, error) {
 	return b.set(ctx, recipe{
 		name:   "helm",
-		module: filepath.Join(b.Root, "test/install"),
+		module: filepath.Join(b.Root, "test/lab/helm"),
 		jobs:   []job{{flags: []string{"-ldflags=-s -w"}, targets: []string{"tool"}}},
 	})
 }
