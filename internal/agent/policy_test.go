@@ -160,6 +160,23 @@ func TestRulesPrecedeEveryLink(t *testing.T) {
 	r.want("after a hot-plug", web)
 }
 
+func TestNetworkOnTheSameSegmentIsNoWayAroundTheRules(t *testing.T) {
+	const openMAC = "02:00:00:00:09:02"
+	r := newPolicyRig(t)
+	r.server.Apply(r.nad("open", map[string]any{
+		"cniVersion": "1.0.0", "type": "macvlan", "master": "lan0", "mac": openMAC,
+		"ipam": map[string]any{"type": "static", "addresses": []any{map[string]any{"address": "10.9.5.1/24"}}},
+	}))
+	r.putPolicy("default", "lan", fromWeb)
+	r.attach()
+
+	r.server.Annotate("default", "p", networksKey, "lan,open")
+	r.await("the second network", func() bool { return slices.Contains(r.status("p"), "default/open net2 10.9.5.1") })
+	r.onHost("ip neighbour replace 10.9.0.1 dev lan1 lladdr " + openMAC) // as after an ARP reply from net2
+
+	r.want("through the link without a policy", web)
+}
+
 func TestRulesFollowTheCluster(t *testing.T) {
 	r := newPolicyRig(t)
 	r.attach()

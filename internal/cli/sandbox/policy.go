@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/host/filter"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/policy"
@@ -35,7 +36,9 @@ func (i *inside) enforcePolicies() *policy.World {
 		var links []filter.Link
 		for _, link := range p.Interfaces {
 			if c := world.Compile(i.objects.Pods[p.id()].Pod, link.Network); len(c.Policies) > 0 {
-				links = append(links, filter.Link{Name: link.Name, Sides: c.Sides})
+				l := filter.Link{Name: link.Name, Sides: c.Sides}
+				l.CloseDetours(secondariesOf(p))
+				links = append(links, l)
 			}
 		}
 		if err := setFilters(p.Netns, links); err != nil {
@@ -43,6 +46,20 @@ func (i *inside) enforcePolicies() *policy.World {
 		}
 	}
 	return world
+}
+
+func secondariesOf(p Pod) (all []filter.Secondary) {
+	for _, link := range p.Interfaces {
+		if !facts.IsNAD(link.Network) {
+			continue
+		}
+		s := filter.Secondary{Name: link.Name}
+		for _, a := range link.Addresses {
+			s.Addresses = append(s.Addresses, a.Addr())
+		}
+		all = append(all, s)
+	}
+	return all
 }
 
 func setFilters(netns string, links []filter.Link) error {

@@ -34,7 +34,7 @@ func (t Tables) SetFilters(links []filter.Link) (generation uint32, err error) {
 	var bridged []filter.Link
 	for _, l := range links {
 		if l.Bridged != "" {
-			bridged = append(bridged, filter.Link{Name: l.Bridged, Sides: l.Sides})
+			bridged = append(bridged, filter.Link{Name: l.Bridged, Sides: l.Sides, Detours: l.Detours})
 		}
 	}
 	batch, err := filterBatch(s, map[uint8][]filter.Link{unix.NFPROTO_INET: links, unix.NFPROTO_BRIDGE: bridged})
@@ -98,6 +98,7 @@ func filterBatch(s socket, links map[uint8][]filter.Link) (batch []byte, err err
 func (w *filterWriter) empty(s socket) error {
 	// The rules go first, because the kernel does not delete a chain or a set that a rule refers to.
 	w.add(unix.NFT_MSG_DELRULE)
+	baseChains := []string{hooks[filter.Ingress].chain, hooks[filter.Egress].chain, detourHook}
 	for _, kind := range []struct{ get, remove, name int }{
 		{unix.NFT_MSG_GETCHAIN, unix.NFT_MSG_DELCHAIN, unix.NFTA_CHAIN_NAME},
 		{unix.NFT_MSG_GETSET, unix.NFT_MSG_DELSET, unix.NFTA_SET_NAME},
@@ -107,7 +108,7 @@ func (w *filterWriter) empty(s socket) error {
 			return err
 		}
 		for _, o := range objects {
-			if name := o.text(kind.name); o.table() == filterTable && name != hooks[filter.Ingress].chain && name != hooks[filter.Egress].chain {
+			if name := o.text(kind.name); o.table() == filterTable && !slices.Contains(baseChains, name) {
 				w.add(kind.remove, stringAttr(kind.name, name))
 			}
 		}
