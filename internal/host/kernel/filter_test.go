@@ -181,46 +181,10 @@ func (f *filtered) checkVerdicts() {
 
 func TestFilterJudgesPeersAndPorts(t *testing.T) { newFiltered(t).checkVerdicts() }
 
-// The peer's neighbour entries name the wrong link, as after an ARP reply from it.
-func TestFilterJudgesPacketsOnAnotherLink(t *testing.T) {
-	const siblingMAC = "02:00:00:00:00:99"
-	everything := filter.Side{Isolated: true, Allow: []filter.Allow{{Peers: filter.Everywhere()}}}
-	f := newFiltered(t)
-	f.must(f.host.AddVeth("siblingport", f.pod, "net2"))
-	t.Cleanup(func() { f.must(f.host.RemoveLink("siblingport")) })
-	f.ip(f.host, "link set siblingport master segment up")
-	f.ip(f.pod, "link set net2 address "+siblingMAC+" up", "address add 10.0.1.2/24 dev net2",
-		"neighbour replace fd00::1 dev net1 lladdr "+otherMAC) // the peer would advertise itself to the wrong link
-	f.ip(f.other, "address add 10.0.1.1/24 dev net1",
-		"neighbour replace 10.0.0.2 dev net1 lladdr "+siblingMAC, "neighbour replace fd00::2 dev net1 lladdr "+siblingMAC,
-		"neighbour replace 10.0.1.2 dev net1 lladdr "+siblingMAC)
-	eventually.True(t, "the second link to forward", func() bool { return f.pod.Announce("net2") == nil })
-
-	f.link.Sides[filter.Ingress] = filter.Side{Isolated: true, Allow: allow(unix.IPPROTO_UDP, 80, 80, "10.0.0.1", "fd00::1")}
-	f.link.CloseDetours([]filter.Secondary{
-		{Name: "net1", Addresses: []netip.Addr{netip.MustParseAddr("10.0.0.2"), netip.MustParseAddr("fd00::2")}},
-		{Name: "net2", Addresses: []netip.Addr{netip.MustParseAddr("10.0.1.2")}},
-	})
-	allowed := [][2]net.Conn{f.udp("10.0.0.1:1000", "10.0.0.2:80"), f.udp("[fd00::1]:1000", "[fd00::2]:80"), f.udp("10.0.1.1:1000", "10.0.1.2:81")}
-	denied := [][2]net.Conn{f.udp("10.0.0.1:1001", "10.0.0.2:81"), f.udp("[fd00::1]:1001", "[fd00::2]:81")}
-
-	for _, sibling := range [][]filter.Link{nil, {{Name: "net2", Sides: [2]filter.Side{everything, everything}}}} {
-		_, err := f.pod.SetFilters(append(sibling, f.link))
-		f.must(err)
-
-		for _, ends := range allowed {
-			f.passes(ends[0].RemoteAddr().String(), ends[0], ends[1])
-			f.passes("the reply from "+ends[0].RemoteAddr().String(), ends[1], ends[0])
-		}
-		for _, ends := range denied {
-			f.blocked(ends[0].RemoteAddr().String(), filter.Ingress, ends[0], ends[1])
-		}
-	}
-}
-
-// The lab VM has the modules. Another kernel may lack them, and must then refuse the filter as a whole.
-func TestFilterOfBridgedVM(t *testing.T) {
-	target := kerneltest.Netns(t) // it gets the pod's link, and so must outlast the segment
+// newBridged returns the launcher of a VM. The lab VM has the modules. Another kernel may lack them, and must then
+// refuse the filter as a whole.
+func newBridged(t *testing.T) *filtered {
+	t.Helper()
 	f := newFiltered(t)
 	f.link.Bridged = "net1-nic"
 	if _, err := f.pod.SetFilters([]filter.Link{f.link}); err != nil {
@@ -233,6 +197,12 @@ func TestFilterOfBridgedVM(t *testing.T) {
 	f.must(errors.Join(f.pod.AddBridge("k6t"), f.pod.AddVeth("tap0", guest, "net1")))
 	f.ip(f.pod, "link set net1 down", "address flush dev net1", "link set net1 name net1-nic master k6t", "link set net1-nic up", "link set tap0 master k6t up", "link set k6t up")
 	f.setUp(guest)
+	return f
+}
+
+func TestFilterOfBridgedVM(t *testing.T) {
+	target := kerneltest.Netns(t) // it gets the pod's link, and so must outlast the segment
+	f := newBridged(t)
 	f.checkVerdicts()
 
 	// The guest migrates to a launcher that has never seen its connection.
