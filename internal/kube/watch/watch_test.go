@@ -28,6 +28,14 @@ type server struct {
 	code     int
 	body     string
 	requests atomic.Int64
+	sent     byteCount // of the bodies
+}
+
+type byteCount struct{ atomic.Int64 }
+
+func (c *byteCount) Write(b []byte) (int, error) {
+	c.Add(int64(len(b)))
+	return len(b), nil
 }
 
 func (s *server) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -39,7 +47,7 @@ func (s *server) RoundTrip(r *http.Request) (*http.Response, error) {
 	if s.code == http.StatusOK {
 		silence, end := io.Pipe()
 		context.AfterFunc(r.Context(), func() { end.Close() })
-		res.Body = io.NopCloser(io.MultiReader(strings.NewReader(s.body), silence))
+		res.Body = io.NopCloser(io.MultiReader(io.TeeReader(strings.NewReader(s.body), &s.sent), silence))
 	}
 	return res, nil
 }
