@@ -5,18 +5,13 @@ package watch
 
 import (
 	"fmt"
-	"log/slog"
 	"net/http"
 	"strings"
 	"testing"
 	"testing/synctest"
 
 	"github.com/stretchr/testify/assert"
-	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	clientrest "k8s.io/client-go/rest"
-
-	"github.com/weftnet/weft/internal/kube/client"
 )
 
 func TestStreamedListIsReadNoFasterThanItIsTrimmed(t *testing.T) {
@@ -25,21 +20,11 @@ func TestStreamedListIsReadNoFasterThanItIsTrimmed(t *testing.T) {
 
 	synctest.Test(t, func(t *testing.T) {
 		s := &server{code: http.StatusOK, body: strings.Repeat(event, 300)}
-		api, err := client.New(&clientrest.Config{Host: "http://127.0.0.1", Transport: s})
-		require.NoError(t, err)
-		c := New(api, Config[*corev1.Pod, string]{
-			What:     "pods",
-			Kind:     corev1.SchemeGroupVersion.WithKind("Pod"),
-			Resource: "pods",
-			Object:   &corev1.Pod{},
-			List:     &corev1.PodList{},
-			Trim: func(*corev1.Pod) *string {
-				<-t.Context().Done()
-				return nil
-			},
-		}, slog.New(slog.DiscardHandler))
 
-		go c.Run(t.Context())
+		s.follow(t, 0, func(*corev1.Pod) *string {
+			<-t.Context().Done()
+			return nil
+		})
 		synctest.Wait()
 
 		whole := int(s.sent.Load()) / len(event)

@@ -53,7 +53,7 @@ func (s *server) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // follow runs a cache of pods until the test ends.
-func (s *server) follow(t *testing.T, optional time.Duration) *Cache[*corev1.Pod, string] {
+func (s *server) follow(t *testing.T, optional time.Duration, trim func(*corev1.Pod) *string) *Cache[*corev1.Pod, string] {
 	t.Helper()
 	api, err := client.New(&clientrest.Config{Host: "http://127.0.0.1", Transport: s})
 	if err != nil {
@@ -65,7 +65,7 @@ func (s *server) follow(t *testing.T, optional time.Duration) *Cache[*corev1.Pod
 		Resource: "pods",
 		Object:   &corev1.Pod{},
 		List:     &corev1.PodList{},
-		Trim:     nodeOf,
+		Trim:     trim,
 		Optional: optional,
 	}, slog.New(slog.DiscardHandler))
 	go c.Run(t.Context())
@@ -76,7 +76,7 @@ func TestSilentWatchIsReplacedAfterItsTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &server{code: http.StatusOK, body: `{"type":"BOOKMARK","object":{"apiVersion":"v1","kind":"Pod",
 			"metadata":{"resourceVersion":"1","annotations":{"k8s.io/initial-events-end":"true"}}}}`}
-		c := s.follow(t, 0)
+		c := s.follow(t, 0, nodeOf)
 		wake.Pause(t.Context(), 4*time.Minute)
 		if n, err := s.requests.Load(), c.SyncError(); n != 1 || err != nil {
 			t.Errorf("an idle watch made %d requests and has error %v, want 1 and none", n, err)
@@ -91,7 +91,7 @@ func TestSilentWatchIsReplacedAfterItsTimeout(t *testing.T) {
 func TestMissingOptionalCRDCostsOneRequestPerPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &server{code: http.StatusNotFound}
-		c := s.follow(t, time.Minute)
+		c := s.follow(t, time.Minute, nodeOf)
 		wake.Pause(t.Context(), time.Hour)
 		if n := s.requests.Load(); n < 40 || n > 61 {
 			t.Errorf("%d requests in an hour, want one every 60 to 90 seconds", n)
