@@ -31,6 +31,7 @@ type Agent struct {
 	migrating bool
 	contested bool
 	primary   string // set by Launch
+	enforce   func() // set by Enforce
 
 	// Set by Report.
 	annotations map[string]string
@@ -68,12 +69,32 @@ func Listen(t testing.TB, socket string) *Agent {
 			wg.Go(func() {
 				defer conn.Close()
 				_ = protocol.Serve(conn, conn, func(req protocol.Request) protocol.Response {
-					return planner.Handle(context.WithoutCancel(t.Context()), req, a.open, report.Answer)
+					return a.answer(context.WithoutCancel(t.Context()), req)
 				})
 			})
 		}
 	})
 	return a
+}
+
+func (a *Agent) answer(ctx context.Context, req protocol.Request) protocol.Response {
+	a.mu.Lock()
+	enforce := a.enforce
+	a.mu.Unlock()
+	if enforce != nil && req.Verb == protocol.VerbPolicy {
+		enforce()
+	}
+
+	res := planner.Handle(ctx, req, a.open, report.Answer)
+	res.Policy = enforce != nil && res.Plan != nil
+	return res
+}
+
+// Enforce makes each plan ask for filters. The Agent calls enforce where a real one writes them.
+func (a *Agent) Enforce(enforce func()) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.enforce = enforce
 }
 
 // Ask sets the pod's networks annotation.
