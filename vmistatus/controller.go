@@ -276,6 +276,7 @@ func (m *podMatcher) secondary(i int) (Interface, bool) {
 		}
 	default:
 		e.InfoSource = RemoveInfoSource(e.InfoSource, SourceMultusStatus)
+		e.InfoSource = RemoveInfoSource(e.InfoSource, SourcePodStatus)
 	}
 	if e.PodInterfaceName == "" {
 		e.PodInterfaceName = m.schemeName(i)

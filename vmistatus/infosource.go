@@ -15,6 +15,9 @@ const (
 	SourceDomain       = "domain"
 	SourceGuestAgent   = "guest-agent"
 	SourceMultusStatus = "multus-status"
+	// SourcePodStatus marks a network or claim that the launcher pod has. From KubeVirt 1.10, virt-controller adds
+	// it unless a feature gate is off. This package cannot see that gate, so it keeps the token but never adds it.
+	SourcePodStatus = "pod-status"
 
 	separator = ", "
 )
@@ -41,7 +44,7 @@ func ContainsInfoSource(list, token string) bool {
 	return slices.Contains(strings.Split(list, separator), token)
 }
 
-func infoSource(domain, guest, multus bool) string {
+func infoSource(domain, guest, multus, pod bool) string {
 	var tokens []string
 	if domain {
 		tokens = append(tokens, SourceDomain)
@@ -51,6 +54,9 @@ func infoSource(domain, guest, multus bool) string {
 	}
 	if multus {
 		tokens = append(tokens, SourceMultusStatus)
+	}
+	if pod {
+		tokens = append(tokens, SourcePodStatus)
 	}
 	return strings.Join(tokens, separator)
 }

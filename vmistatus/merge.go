@@ -26,7 +26,7 @@ func Merge(in Input) Result {
 	m.subnets = m.masqueradeSubnets()
 	entries := m.restorePrimary(m.domainEntries())
 	m.matchGuest(entries)
-	entries = m.addMultus(entries)
+	entries = m.addAttached(entries)
 	entries = m.addGuestOnly(entries)
 	m.resolve(entries)
 	m.warnNoAddress(entries)
@@ -57,6 +57,7 @@ type entry struct {
 	kind       Kind
 	masquerade bool
 	multus     bool
+	podStatus  bool
 }
 
 // keepPrevious returns a deep copy of the previous status.
@@ -242,25 +243,39 @@ func (m *merger) hasMultusStatus(e *entry) bool {
 	if m.Multus != nil && m.Multus.Err == nil {
 		return slices.Contains(m.Multus.Names, e.name)
 	}
-	return e.before >= 0 && ContainsInfoSource(m.Previous[e.before].InfoSource, SourceMultusStatus)
+	return m.hadSource(e, SourceMultusStatus)
 }
 
-// addMultus marks the entries listed in network-status, and adds listed networks that the domain
-// lacks.
-func (m *merger) addMultus(entries []entry) []entry {
+// hadSource reports whether the previous status lists the token for e.
+func (m *merger) hadSource(e *entry, token string) bool {
+	return e.before >= 0 && ContainsInfoSource(m.Previous[e.before].InfoSource, token)
+}
+
+// markAttached records which sources say that the launcher pod has the network of e.
+func (m *merger) markAttached(e *entry) {
+	e.multus = m.hasMultusStatus(e)
+
+	detached := m.hadSource(e, SourceMultusStatus) && !e.multus
+	e.podStatus = m.hadSource(e, SourcePodStatus) && !detached
+}
+
+// addAttached marks the entries whose networks the launcher pod has, and adds such networks if the domain
+// lacks them.
+func (m *merger) addAttached(entries []entry) []entry {
 	if m.Multus != nil && m.Multus.Err != nil {
 		m.warn(SourceUnreadable, "", "cannot read the pod's network-status: %v; keeping the previous values", m.Multus.Err)
 	}
 	for i := range entries {
-		entries[i].multus = m.hasMultusStatus(&entries[i])
+		m.markAttached(&entries[i])
 	}
 	for i := range m.Interfaces {
 		name := m.Interfaces[i].Name
 		if n := m.names.get(name); n.spec != i || n.taken {
 			continue
 		}
-		if e := m.newEntry(MultusEntry, name); m.hasMultusStatus(&e) {
-			e.multus = true
+		e := m.newEntry(MultusEntry, name)
+		m.markAttached(&e)
+		if e.multus || e.podStatus {
 			entries = append(entries, e)
 		}
 	}

@@ -43,7 +43,7 @@ const (
 	SRIOVEntry                // a <hostdev> of the domain
 	StaleEntry                // a previous domain entry, kept because the domain is unreadable
 	RestoredEntry             // the primary network, while the domain lacks it
-	MultusEntry               // a network that only Multus reports
+	MultusEntry               // a network that the launcher pod has and the domain lacks
 	GuestEntry                // an interface that only the guest reports
 	KeptEntry                 // a previous entry, unchanged because there is no domain
 	NumKinds                  // number of kinds

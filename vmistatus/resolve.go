@@ -25,7 +25,7 @@ func (m *merger) resolve(entries []entry) {
 		out.LinkState, why.Fields[LinkState] = m.text(e, LinkState)
 		out.QueueCount, why.Fields[QueueCount] = m.queues(e)
 		named := len(e.guest) > 0 && (e.kind == GuestEntry || e.guest.name() != "")
-		out.InfoSource = infoSource(e.kind <= StaleEntry, named, e.multus)
+		out.InfoSource = infoSource(e.kind <= StaleEntry, named, e.multus, e.podStatus)
 		if out.InfoSource != "" {
 			why.Fields[InfoSource] = Origin{FromSources, MadeOfSources}
 		}

@@ -77,7 +77,7 @@ type MultusReport struct {
 // Result is a merged status.
 type Result struct {
 	// Interfaces is the new status.interfaces: the primary network, the other domain NICs, SR-IOV
-	// devices and networks known only to Multus (each in spec order), then guest-only interfaces.
+	// devices and networks known only from the pod (each in spec order), then guest-only interfaces.
 	Interfaces []Interface
 	// Warnings in a fixed order.
 	Warnings []Warning

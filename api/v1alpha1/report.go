@@ -84,7 +84,7 @@ type Interface struct {
 	PodInterfaceName string `json:"podInterfaceName,omitempty"`
 	// InterfaceName is the link's name in the guest.
 	InterfaceName string `json:"interfaceName,omitempty"`
-	// InfoSource lists the sources that know the interface: domain, guest-agent, multus-status.
+	// InfoSource lists the sources that know the interface: domain, guest-agent, multus-status, pod-status.
 	InfoSource string `json:"infoSource,omitempty"`
 	// QueueCount is the number of device queues.
 	QueueCount int32 `json:"queueCount,omitempty"`

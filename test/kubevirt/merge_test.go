@@ -48,9 +48,23 @@ func (r cacheRoot) New(path string) *cache.Cache {
 	return cache.CacheCreator{}.New(filepath.Join(string(r), path))
 }
 
+// clusterConfig is KubeVirt's configuration.
+type clusterConfig struct {
+	// podStatus is the feature gate NetworkDevicesWithDRA, which is on by default. With it, virt-controller adds the
+	// source pod-status.
+	podStatus bool
+}
+
+func (c clusterConfig) NetworkDevicesWithDRAGateEnabled() bool { return c.podStatus }
+
+func (clusterConfig) GetNetworkBindings() map[string]v1.InterfaceBindingPlugin {
+	return map[string]v1.InterfaceBindingPlugin{"vhostuser": {}}
+}
+
 // vm holds the inputs of one merge.
 type vm struct {
 	t        *testing.T
+	config   clusterConfig
 	root     cacheRoot
 	vmi      v1.VirtualMachineInstance
 	domain   api.Domain
@@ -76,6 +90,17 @@ func (v *vm) network(name string) *v1.Interface {
 	list := &v.vmi.Spec.Domain.Devices.Interfaces
 	*list = append(*list, v1.Interface{Name: name, InterfaceBindingMethod: v1.InterfaceBindingMethod{Bridge: &v1.InterfaceBridge{}}})
 	return &(*list)[len(*list)-1]
+}
+
+// claimedNetwork adds a network from a ResourceClaim, and the entry that virt-controller gives it.
+func (v *vm) claimedNetwork(name string) {
+	source := v1.NetworkSource{ResourceClaim: &v1.ClaimRequest{ClaimName: name, RequestName: "net"}}
+	v.vmi.Spec.Networks = append(v.vmi.Spec.Networks, v1.Network{Name: name, NetworkSource: source})
+
+	list := &v.vmi.Spec.Domain.Devices.Interfaces
+	*list = append(*list, v1.Interface{Name: name, Binding: &v1.PluginBinding{Name: "vhostuser"}})
+
+	v.vmi.Status.Interfaces = append(v.vmi.Status.Interfaces, vmistatus.Interface{Name: name, InfoSource: "pod-status"})
 }
 
 func (v *vm) nic(name, mac string) *api.Interface {
@@ -130,7 +155,7 @@ func (v *vm) merge() (theirs, ours []vmistatus.Interface) {
 		}
 		return vmi.Status.Interfaces
 	}
-	return run(network.NewNetStateWithCustomFactory(v.root)), run(kubevirt.NetStat{
+	return run(network.NewNetStateWithCustomFactory(v.config, v.root)), run(kubevirt.NetStat{
 		NetStat: vmistatus.NewNetStat(podcache.New(filepath.Join(string(v.root), podcache.DefaultRoot))),
 		Warn:    func(_ *v1.VirtualMachineInstance, w vmistatus.Warning) { v.warnings = append(v.warnings, w) },
 	})
@@ -150,6 +175,12 @@ func generate(t *testing.T, r *rand.Rand) *vm {
 		return ips
 	}
 
+	v.config.podStatus = oneIn(2)
+	attached := "multus-status"
+	if v.config.podStatus {
+		attached = "multus-status, pod-status"
+	}
+
 	names := []string{"default", "red", "green", "blue", "grey"}
 	for i, pick := range r.Perm(len(names))[:1+r.IntN(len(names))] {
 		name := names[pick]
@@ -162,7 +193,7 @@ func generate(t *testing.T, r *rand.Rand) *vm {
 			previous := vmistatus.Interface{Name: name, PodInterfaceName: "eth0", IP: "203.0.113.9", IPs: []string{"203.0.113.9"}}
 			if !primary {
 				previous.PodInterfaceName = vmistatus.HashedName(name)
-				previous.InfoSource = "multus-status"
+				previous.InfoSource = attached
 			}
 			v.vmi.Status.Interfaces = append(v.vmi.Status.Interfaces, previous)
 		}
@@ -189,6 +220,13 @@ func generate(t *testing.T, r *rand.Rand) *vm {
 		}
 	}
 
+	if v.config.podStatus && oneIn(3) {
+		v.claimedNetwork("claimed")
+		if oneIn(2) {
+			v.nic("claimed", mac(50))
+		}
+	}
+
 	for i := range r.IntN(vmistatus.MaxGuestOnly + 1) {
 		v.guest(fmt.Sprint("br", i), mac(100+i), some(i, "172.17.%d.1", "fd30:%d::1", "fe80::b:%d")...)
 	}
@@ -206,10 +244,19 @@ func TestMergeMatchesKubeVirt(t *testing.T) {
 	}
 }
 
-type clusterConfig struct{}
+// launcher returns a pod whose network-status lists the default network and these networks.
+func launcher(networks []vmistatus.PodNetwork) *corev1.Pod {
+	attached := []vmistatus.PodNetwork{{Name: "pods", Interface: "eth0", Default: true}}
+	for _, n := range networks {
+		n.Name = "ns/" + n.Name
+		attached = append(attached, n)
+	}
 
-func (clusterConfig) GetNetworkBindings() map[string]v1.InterfaceBindingPlugin { return nil }
-func (clusterConfig) PodSecondaryInterfaceNamingUpgradeEnabled() bool          { return false }
+	status, _ := json.Marshal(attached)
+	pod := &corev1.Pod{}
+	pod.Annotations = map[string]string{vmistatus.NetworkStatusAnnotation: string(status)}
+	return pod
+}
 
 // The pod has a random subset of the networks that KubeVirt's generator requested.
 func TestUpdateFromPodMatchesKubeVirt(t *testing.T) {
@@ -218,7 +265,7 @@ func TestUpdateFromPodMatchesKubeVirt(t *testing.T) {
 		v := generate(t, r)
 		v.vmi.Status.Interfaces, _ = v.merge()
 
-		generated, err := annotations.NewGenerator(clusterConfig{}).Generate(&v.vmi)
+		generated, err := annotations.NewGenerator(v.config).Generate(&v.vmi)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -226,21 +273,20 @@ func TestUpdateFromPodMatchesKubeVirt(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		attached := []vmistatus.PodNetwork{{Name: "pods", Interface: "eth0", Default: true}}
-		for _, n := range requested {
-			if n.Name = "ns/" + n.Name; r.IntN(4) > 0 {
-				attached = append(attached, n)
+		controller := controllers.NewVMIStatusUpdater(v.config)
+		if v.config.podStatus { // only virt-controller adds that source
+			if err := controller.Update(&v.vmi, launcher(requested)); err != nil {
+				t.Fatal(err)
 			}
+			v.vmi.Status.Interfaces, _ = v.merge()
 		}
-		status, _ := json.Marshal(attached)
-		pod := &corev1.Pod{}
-		pod.Annotations = map[string]string{vmistatus.NetworkStatusAnnotation: string(status)}
+		pod := launcher(slices.DeleteFunc(requested, func(vmistatus.PodNetwork) bool { return r.IntN(4) == 0 }))
 
 		ours, err := vmistatus.FromPodStatus(&v.vmi, pod)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := controllers.UpdateVMIStatus(&v.vmi, pod); err != nil {
+		if err := controller.Update(&v.vmi, pod); err != nil {
 			t.Fatal(err)
 		}
 		theirs := v.vmi.Status.Interfaces

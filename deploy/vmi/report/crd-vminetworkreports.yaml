@@ -157,7 +157,7 @@ spec:
                   properties:
                     infoSource:
                       description: 'InfoSource lists the sources that know the interface:
-                        domain, guest-agent, multus-status.'
+                        domain, guest-agent, multus-status, pod-status.'
                       type: string
                     interfaceName:
                       description: InterfaceName is the link's name in the guest.

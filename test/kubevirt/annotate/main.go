@@ -49,6 +49,3 @@ type defaultConfig struct{}
 
 // GetNetworkBindings returns no binding plugins.
 func (defaultConfig) GetNetworkBindings() map[string]v1.InterfaceBindingPlugin { return nil }
-
-// PodSecondaryInterfaceNamingUpgradeEnabled matters only for migration targets.
-func (defaultConfig) PodSecondaryInterfaceNamingUpgradeEnabled() bool { return false }
