@@ -70,15 +70,20 @@ type shortage struct{ name, script string }
 
 func shortages() []shortage {
 	return []shortage{
-		{"blocks", "cat /dev/zero >>data; sync; while head -c 4096 /dev/zero >>data; do :; done; ! head -c 4096 /dev/zero >more"},
-		{"inodes", "while mktemp ./file-XXXXXX >/dev/null; do :; done; ! touch one-more"},
+		{"blocks", "cat /dev/zero >>data; sync; while head -c 4096 /dev/zero >>data; do :; done; ! head -c 4096 /dev/zero >>more"},
+		{"inodes", "while mktemp ./file-XXXXXX >/dev/null; do :; done; ! mktemp ./file-XXXXXX"},
 	}
 }
 
-// fillDisk may be called again, to use up what a deleted pod has freed.
+// fillDisk may be called again, to use up what a deleted pod has freed. It repeats the script, because the cleanup of
+// such a pod can free more while the script runs.
 func (r *rig) fillDisk(lack shortage) {
 	r.t.Helper()
-	r.shell(fmt.Sprintf("mkdir -p %[1]s/filler && cd %[1]s/filler || exit; %s", stateDir, lack.script))
+	script := fmt.Sprintf("mkdir -p %[1]s/filler && cd %[1]s/filler || exit; %s", stateDir, lack.script)
+	r.wait("the state directory to run out of "+lack.name, func() error {
+		_, err := r.node.Exec(r.ctx(), "sh", "-c", script)
+		return err
+	})
 }
 
 func (r *rig) makeRoom() { r.t.Helper(); r.shell("rm -r " + stateDir + "/filler") }
