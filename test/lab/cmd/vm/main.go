@@ -103,7 +103,7 @@ func shell(ctx context.Context, store vm.Store, root string) error {
 // programs returns the host tools that busybox lacks, or has only in a limited version.
 func programs(ctx context.Context) (map[string]string, error) {
 	all := map[string]string{}
-	for _, name := range []string{"ip", "bridge", "nsenter"} { // busybox's nsenter would run busybox's ip
+	for _, name := range []string{"ip", "bridge", "nft", "nsenter"} { // busybox's nsenter would run busybox's ip
 		files, err := vm.Program(ctx, name)
 		if err != nil {
 			return nil, err
