@@ -14,7 +14,6 @@ package box
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -78,8 +77,8 @@ type Box struct {
 	writing sync.Mutex // one request at a time on the socket
 	mu      sync.Mutex
 	nextID  int
-	pending map[int]chan error
-	running map[string]*Running
+	pending map[int]chan error  // unanswered requests; nil once init has exited
+	running map[string]*Running // nil once init has exited
 }
 
 // Running is a process that was started in a box.
@@ -205,6 +204,11 @@ func (b *Box) readLoop() {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	for _, answer := range b.pending {
+		answer <- b.exited()
+	}
+	b.pending = nil
+
 	for _, r := range b.running {
 		r.status = "ended with its box"
 		close(r.done)
@@ -212,6 +216,8 @@ func (b *Box) readLoop() {
 	b.running = nil
 	close(b.gone)
 }
+
+func (b *Box) exited() error { return fmt.Errorf("box %s has exited", b.name) }
 
 func (b *Box) dispatch(m message) {
 	b.mu.Lock()
@@ -230,7 +236,7 @@ func (b *Box) dispatch(m message) {
 		return
 	}
 	if m.Error != "" {
-		answer <- errors.New(m.Error)
+		answer <- fmt.Errorf("box %s: %s", b.name, m.Error)
 	}
 	close(answer)
 }
@@ -241,6 +247,10 @@ const answerTimeout = 5 * time.Minute
 // call sends a request and waits for the response.
 func (b *Box) call(r request) error {
 	b.mu.Lock()
+	if b.pending == nil {
+		b.mu.Unlock()
+		return b.exited()
+	}
 	b.nextID++
 	r.ID = b.nextID
 	answer := make(chan error, 1)
@@ -255,12 +265,7 @@ func (b *Box) call(r request) error {
 	}
 	select {
 	case err := <-answer:
-		if err != nil {
-			return fmt.Errorf("box %s: %w", b.name, err)
-		}
-		return nil
-	case <-b.gone:
-		return fmt.Errorf("box %s has exited", b.name)
+		return err
 	case <-time.After(answerTimeout):
 		b.conn.SetDeadline(time.Now()) // later requests fail without waiting
 		return fmt.Errorf("box %s did not answer within %s", b.name, answerTimeout)

@@ -308,3 +308,54 @@ func TestRequestsToAHungVMFail(t *testing.T) {
 		}
 	})
 }
+
+// exitingVM returns the connection to a VM that reads one request, sends its last words and exits.
+func exitingVM(lastWords string) net.Conn {
+	conn, guest := net.Pipe()
+	go func() {
+		defer guest.Close()
+		bufio.NewReader(guest).ReadString('\n')
+		io.WriteString(guest, lastWords)
+	}()
+	return conn
+}
+
+// A pausingConn holds its caller after a write, as a busy scheduler may.
+type pausingConn struct {
+	net.Conn
+	until <-chan struct{}
+}
+
+func (c *pausingConn) Write(p []byte) (int, error) {
+	n, err := c.Conn.Write(p)
+	<-c.until
+	return n, err
+}
+
+func TestLastAnswerOfAVMCounts(t *testing.T) {
+	for range 50 { // a select between the answer and the exit would choose at random
+		conn := &pausingConn{Conn: exitingVM(`{"id":1}`)}
+		b := Connect("last", conn)
+		conn.until = b.Gone()
+
+		if err := b.Ping(); err != nil {
+			t.Fatalf("the request was answered, but failed: %v", err)
+		}
+	}
+}
+
+func TestUnansweredRequestsFailAtOnceWhenAVMExits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := Connect("ended", exitingVM(""))
+		start := time.Now()
+
+		for _, request := range []string{"before the exit", "after the exit"} {
+			if err := b.Ping(); err == nil || err.Error() != "box ended has exited" {
+				t.Errorf("request %s: got %v, want that the box has exited", request, err)
+			}
+		}
+		if waited := time.Since(start); waited != 0 {
+			t.Errorf("the requests waited %s", waited)
+		}
+	})
+}
