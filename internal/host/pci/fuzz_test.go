@@ -14,13 +14,14 @@ import (
 // FuzzSysfs fuzzes the parsers for addresses, numbers, links and port names.
 func FuzzSysfs(f *testing.F) {
 	for _, s := range []string{
-		"0000:03:00.1", "10000:e1:1f.7", "0x020000", "-1", "8", "virtfn0", "virtfn65536", "virtfn+1",
+		"0000:03:00.1", "10000:e1:1f.7", "00000:00:00.0", "0x020000", "-1", "8", "virtfn0", "virtfn65536", "virtfn+1",
 		"../../../devices/pci0000:00/0000:00:02.0/0000:03:00.2", "p0", "pf0vf1", "",
 		"DRIVER=mlx5_core\nPCI_CLASS=20000\nPCI_ID=15B3:101E\nPCI_SLOT_NAME=0000:03:00.2\n", "PCI_CLASS=1020000\nPCI_ID=15B3:10-E",
 	} {
 		f.Add(s)
 	}
-	shape := regexp.MustCompile(`^[0-9a-f]{4,8}:[0-9a-f]{2}:[01][0-9a-f]\.[0-7]$`)
+	// Sysfs pads the domain to four digits, so a longer one has no leading zero.
+	shape := regexp.MustCompile(`^([1-9a-f][0-9a-f]{0,3})?[0-9a-f]{4}:[0-9a-f]{2}:[01][0-9a-f]\.[0-7]$`)
 
 	f.Fuzz(func(t *testing.T, s string) {
 		addr, err := ParseAddr(s)
