@@ -70,13 +70,18 @@ func TestCleanupOfRetryingPods(t *testing.T) {
 		}
 		return nil
 	})
-	for _, name := range []string{"later", "crashes", "empty"} {
+
+	// Only a pod's first record may grow old. The number of young ones depends on how fast the kubelet retries.
+	for name, limit := range map[string]time.Duration{
+		"later":   6 * time.Minute,
+		"crashes": 6 * time.Minute,
+		"empty":   90 * time.Second, // the manual says "about a minute" for a plugin that cannot be executed
+	} {
 		ages := r.recordAges(pods[name])
 		r.step("pod %s has %d records, and %d abandoned sandboxes", name, len(ages), abandoned(name))
-		old := slices.DeleteFunc(ages, func(age time.Duration) bool { return age < 6*time.Minute })
-		assert.LessOrEqual(t, len(old), 1, "records of pod %s that are over 6 minutes old", name)
+		old := slices.DeleteFunc(ages, func(age time.Duration) bool { return age < limit })
+		assert.LessOrEqual(t, len(old), 1, "records of pod %s that are over %s old", name, limit)
 	}
-	assert.LessOrEqual(t, len(r.recordAges(pods["empty"])), 5, "records of a plugin that cannot be executed")
 	assert.Equal(t, 1, addresses("brief"), "addresses after the short outage")
 	assert.Zero(t, abandoned("brief"))
 }
