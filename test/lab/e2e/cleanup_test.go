@@ -71,7 +71,7 @@ func TestCleanupOfRetryingPods(t *testing.T) {
 		return nil
 	})
 
-	// Only a pod's first record may grow old. The number of young ones depends on how fast the kubelet retries.
+	// Only a pod's first record may grow old.
 	for name, limit := range map[string]time.Duration{
 		"later":   6 * time.Minute,
 		"crashes": 6 * time.Minute,
@@ -82,6 +82,7 @@ func TestCleanupOfRetryingPods(t *testing.T) {
 		old := slices.DeleteFunc(ages, func(age time.Duration) bool { return age < limit })
 		assert.LessOrEqual(t, len(old), 1, "records of pod %s that are over %s old", name, limit)
 	}
+	assert.LessOrEqual(t, len(r.recordAges(pods["empty"])), 5, "records of a plugin that cannot be executed")
 	assert.Equal(t, 1, addresses("brief"), "addresses after the short outage")
 	assert.Zero(t, abandoned("brief"))
 }
