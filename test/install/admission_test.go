@@ -6,6 +6,8 @@ package install
 import (
 	"strings"
 	"testing"
+
+	"github.com/stretchr/testify/assert"
 )
 
 func TestClaimPolicyFollowsItsValues(t *testing.T) {
@@ -21,5 +23,33 @@ func TestClaimPolicyFollowsItsValues(t *testing.T) {
 		if strings.HasPrefix(key, "ValidatingAdmissionPolicy") {
 			t.Errorf("%s is rendered with admissionPolicy.enabled=false", key)
 		}
+	}
+}
+
+// Without its policy, the role would let an agent delete any pod.
+func TestAgentMayDeletePodsOnlyUnderItsPolicy(t *testing.T) {
+	for name, c := range map[string]struct {
+		values   set
+		replaces bool
+	}{
+		"by default":       {nil, true},
+		"turned off":       {set{"replacePods.enabled": false}, false},
+		"without policies": {set{"admissionPolicy.enabled": false}, false},
+		"without CNI":      {set{"agent.config.cni.enabled": false, "networkDriver.enabled": true}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			all := rendered(t, defaultCluster, c.values)
+
+			for _, kind := range []string{"ClusterRole", "ClusterRoleBinding", "ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"} {
+				assert.Equal(t, c.replaces, all[kind+" <nil>/weft-replace-pods"] != nil, "whether the %s is rendered", kind)
+			}
+			env := at(t, all[agentKey], "spec", "template", "spec", "containers", "agent", "env")
+			off := object{"name": "WEFT_REPLACE_PODS", "value": "false"}
+			if c.replaces {
+				assert.NotContains(t, env, off)
+			} else {
+				assert.Contains(t, env, off)
+			}
+		})
 	}
 }

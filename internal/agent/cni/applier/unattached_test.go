@@ -14,6 +14,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
 	"github.com/weftnet/weft/internal/agent/cni/applier"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/protocol/apply"
@@ -69,6 +72,54 @@ func TestPodWithoutRecord(t *testing.T) {
 				if len(r.events) != tt.count || !strings.Contains(strings.Join(r.events, ""), tt.event) {
 					t.Errorf("events %q, want %d with %q", r.events, tt.count, tt.event)
 				}
+			})
+		})
+	}
+}
+
+func TestPodIsReplacedOnlyIfNothingAttachesIt(t *testing.T) {
+	const deletedEvent = "Weft has deleted it"
+	for name, c := range map[string]struct {
+		ownPrimary, disabled bool
+		outcome              apply.Outcome // of hot-plug
+		deleted              bool
+		obstacle             error
+		asked                bool
+		event                string
+	}{
+		"hot-plug attaches it":     {outcome: apply.Done, event: "attaching them now"},
+		"Multus attached it":       {outcome: apply.Kept},
+		"hot-plug cannot find it":  {outcome: apply.Unsure, deleted: true, asked: true, event: deletedEvent},
+		"hot-plug is disabled":     {disabled: true, deleted: true, asked: true, event: deletedEvent},
+		"it wants another primary": {ownPrimary: true, deleted: true, asked: true, event: deletedEvent},
+		"it must stay":             {disabled: true, obstacle: errors.New("a cordon"), asked: true, event: "has not deleted it: a cordon"},
+		"it is never deleted":      {disabled: true, asked: true, event: "or enable cni.hotPlug"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				pod := applier.UnreportedPod{Namespace: "ns", Name: "early", UID: "e", RuntimeUID: "e", OwnPrimary: c.ownPrimary}
+				r := newRunner("neta")
+				r.answer = func() (apply.Response, error) { return apply.Response{Outcome: c.outcome}, nil }
+				asked, event := false, ""
+				a := applier.New(applier.Options{
+					Runner:         r,
+					Records:        r,
+					DisableHotPlug: c.disabled,
+					Requested:      func(planner.PodRef) (applier.Request, bool) { return applier.Request{}, false },
+					Unreported:     func() []applier.UnreportedPod { return []applier.UnreportedPod{pod} },
+					Emit:           func(_ planner.PodRef, e planner.Event) { event = e.Message },
+					Replace: func(context.Context, planner.PodRef) (bool, error) {
+						asked = true
+						return c.deleted, c.obstacle
+					},
+				}, slog.New(slog.DiscardHandler))
+				ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+				defer cancel()
+
+				require.NoError(t, a.RunHotPlug(ctx))
+
+				assert.Equal(t, c.asked, asked, "whether Replace was called")
+				assert.Contains(t, event, c.event)
 			})
 		})
 	}

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/internal/agent/cni/multus"
 	"github.com/weftnet/weft/internal/errtext"
 )
@@ -124,5 +126,54 @@ func TestAdviceDependsOnTheEarlierFile(t *testing.T) {
 		if got := errtext.Of(n.pass(time.Minute).Err); !strings.Contains(got, c.want) {
 			t.Errorf("%s with %s: got %q, want %q", c.name, c.content, got, c.want)
 		}
+	}
+}
+
+func TestOnlyTheFirstConflistOfANodeWithoutMultusIsIntroduced(t *testing.T) {
+	const multusConf = `{"cniVersion":"1.0.0","name":"multus-cni-network","type":"multus-shim"}`
+	restart := func(n *node) {
+		n.pub.Allow()
+		n.pass(0)
+		n.start()
+	}
+	for name, c := range map[string]struct {
+		before func(*node)
+		want   bool
+	}{
+		"a new node": {func(*node) {}, true},
+		"a restart":  {restart, false},
+		"an upgrade that changes the file": {func(n *node) {
+			n.opts.AgentSocket = "/run/weft/new.sock"
+			restart(n)
+		}, false},
+		"an invalid file":    {func(n *node) { n.write("00-weft.conflist", "{") }, false},
+		"Multus":             {func(n *node) { n.write("00-multus.conf", multusConf) }, false},
+		"Multus sorts later": {func(n *node) { n.write("70-multus.conf", multusConf) }, false},
+		"Multus restarts": {func(n *node) {
+			n.write("00-multus.conf", `{"type":"multus-shim","clusterNetwork":"/host/net.d/20-b.conf"}`)
+			n.opts.ConfName = multus.Before
+			n.start()
+			n.pub.Allow()
+			n.pass(0)
+			n.must(os.Remove(n.at("00-multus.conf")))
+			n.must(os.Remove(n.at("10-a.conflist")))
+			n.write("20-b.conf", confB)
+			n.pass(0)
+		}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNode(t)
+			n.write("10-a.conflist", confA)
+			c.before(n)
+			n.pub.Allow()
+
+			first := n.pass(time.Minute)
+			n.must(os.Remove(n.at(n.opts.ConfName)))
+			restored := n.pass(time.Minute)
+
+			assert.True(t, first.Published, "status %+v", first)
+			assert.Equal(t, c.want, first.Introduced, "at first")
+			assert.Equal(t, c.want, restored.Introduced, "after a restore")
+		})
 	}
 }
