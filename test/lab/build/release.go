@@ -12,7 +12,7 @@ import (
 )
 
 // PreviousRelease is the commit of the newest release. Upgrade tests start from it, and make bench compares with it.
-const PreviousRelease = "32d779cfdd7a69329cf9ba67cf22cfade2448fc4"
+const PreviousRelease = "eb47fd0b6e15ed7baeb086220c00df0939a40f86"
 
 // Release is an earlier version of Weft.
 type Release struct {
