@@ -4,14 +4,18 @@
 package agent_test
 
 import (
+	"fmt"
 	"net/netip"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+	"github.com/weftnet/weft/test/binaries"
 )
 
 // remedyCase is a macvlan network on which packets from the pod do not reach a peer.
@@ -82,12 +86,12 @@ func remedyCases() []remedyCase {
 			says: `set "gw": "0.0.0.0"`, edit: []string{`"dst"`, `"gw": "0.0.0.0","dst"`},
 		},
 		{
-			name: "the own node with a macvlan", ipam: static, request: requested, peer: routeNodeIP, says: "its own macvlan interface",
+			name: "the own node with a macvlan", ipam: static, request: requested, peer: routeNodeIP, replies: true, says: "its own macvlan interface",
 			onNode: "ip link add link lan0 name routes0 up type macvlan mode bridge; cd /proc/sys/net/ipv4/conf/routes0; echo 1 >arp_filter; echo 2 >arp_announce; " +
 				"ip address add 10.9.0.12/32 dev routes0; ip route add 10.9.0.20 dev routes0",
 		},
 		{
-			name: "the own node with a bridge", ipam: ranged, peer: routeNodeIP, says: "use a bridge network",
+			name: "the own node with a bridge", ipam: ranged, peer: routeNodeIP, replies: true, says: "use a bridge network",
 			edit:   []string{`"macvlan","master":"lan0"`, `"bridge","bridge":"routes0"`},
 			onNode: "ip link add routes0 up type bridge; ip link set lan0 master routes0; ip address flush dev lan0; ip address add " + routeNodeIP + "/24 dev routes0",
 		},
@@ -195,4 +199,26 @@ func TestRouteRemediesLetPacketsArrive(t *testing.T) {
 			r.try(c)
 		}
 	})
+}
+
+func TestExplainedRouteToTheOwnNodeAgreesWithKernel(t *testing.T) {
+	const macvlan = `{"type":"macvlan","master":"lan0",%s"ipam":{"type":"static","addresses":[{"address":"10.9.0.20/24"}]%s}}`
+	r := newRemedyRig(t, binaries.Plugins(t))
+	toNode := remedyCase{peer: routeNodeIP}
+
+	for name, c := range map[string]struct {
+		keys, ipam string
+		arrives    bool
+	}{
+		"by default":       {arrives: true},
+		"vepa":             {keys: `"mode":"vepa",`},
+		"a narrower route": {ipam: `,"routes":[{"dst":"10.9.0.8/29"}]`},
+	} {
+		p, out := r.startAndExplain(fmt.Sprintf(macvlan, c.keys, c.ipam), toNode)
+
+		assert.Equal(t, c.arrives, strings.Contains(out, "sends the connection through eth0"), "%s: %s", name, out)
+		assert.Equal(t, !c.arrives, strings.Contains(out, "NO ROUTE"), "%s: %s", name, out)
+		r.await(name+": the kernel to agree", func() bool { return r.arrives(p, toNode) == c.arrives })
+		r.del(p.name)
+	}
 }

@@ -163,18 +163,20 @@ func (r *ciliumRig) defaultRouteKeepsServices() {
 	r.step("with the pod CIDR listed, a default-route pod has DNS and Services")
 }
 
-// lanPodReachesItsNode uses the node's macvlan, because the other remedies do harm. With socketLB.hostNamespaceOnly,
-// the pod loses its node's NodePorts and LoadBalancer addresses. With the nodes in clusterRoutes, other nodes lose
-// the pod's LAN address.
+// lanPodReachesItsNode needs Weft's rules, because Cilium gives the pod's socket the address of the Service's
+// endpoint, which is the node's.
 func (r *ciliumRig) lanPodReachesItsNode() {
 	r.startServing("home", "lan")
 	r.fetches("home", "web", "web")
 	r.fetches("web", "host", "host")
-	r.fails("home", "wget -qO- http://host")
+	r.fetches("home", "host", "host")
+	r.fetches("home", r.get("host").Status.PodIP+":8080", "host")
+	r.step("by default, a LAN pod reaches its own node, and a Service there")
+
 	r.administer(nodeScript(manual.Between(r.t, "guides/prepare-nodes.md", "Give the node a macvlan", "Check the result"), "netplan"))
 	r.fetches("home", "host", "host")
 	r.remove("home")
-	r.step("with the node's macvlan, a LAN pod reaches a Service on its own node")
+	r.step("it still does when the node gets a macvlan")
 }
 
 func (r *ciliumRig) vlanPasses() {
