@@ -168,7 +168,7 @@ func TestEveryRuleIsReportedUnderItsID(t *testing.T) {
 		"empty-device-pool": {fmt.Sprintf(nodeConfig, "pools: [{name: a}]")},
 
 		"missing-plugin": nil, "missing-ipam-plugin": nil, // see TestExplainMissingIPAM
-		"bridge-without-uplink": nil, "gateway-bridge-with-uplink": nil, "unusable-vlan": nil, // see doctor's scripts
+		"bridge-without-uplink": nil, "gateway-bridge-with-uplink": nil, "disconnects-node": nil, "unusable-vlan": nil, // see doctor's scripts
 		"unsafe-ipam-edit": nil,                                                          // see the webhook's TestUnsafeEditNamesRunningPods
 		"invalid-policy":   nil, "ineffective-policy": nil, "implicit-policy-types": nil, // see traffic.txtar in cmd/weft
 

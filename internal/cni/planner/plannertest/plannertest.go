@@ -11,6 +11,7 @@ import (
 	"context"
 	"maps"
 	"net"
+	"net/netip"
 	"sync"
 	"testing"
 
@@ -36,6 +37,7 @@ type Agent struct {
 	// Set by Report.
 	annotations map[string]string
 	events      []planner.Event
+	nodeIPs     []netip.Addr
 
 	// Set by EnableIPAM.
 	allocator *lease.Allocator
@@ -148,6 +150,20 @@ func (a *Agent) NAD(_ context.Context, ref plan.NADRef) (plan.NAD, error) {
 // Devices implements planner.Source.
 func (a *Agent) Devices(context.Context, *plan.Pod) (map[string][]string, error) {
 	return map[string][]string{}, nil
+}
+
+// RunOn sets the node's addresses, which are otherwise unknown.
+func (a *Agent) RunOn(ips ...netip.Addr) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.nodeIPs = ips
+}
+
+// NodeIPs implements planner.NodeSource.
+func (a *Agent) NodeIPs(*plan.Pod) []netip.Addr {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.nodeIPs
 }
 
 // Warnings implements planner.Source.
