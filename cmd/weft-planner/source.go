@@ -73,7 +73,7 @@ func (s manifestSource) Devices(_ context.Context, pod *plan.Pod) (map[string][]
 	if s.checkpointDir == "" || pod == nil {
 		return map[string][]string{}, nil
 	}
-	return devices.Checkpoint(s.checkpointDir, pod.RuntimeUID())
+	return devices.Checkpoint(s.checkpointDir, pod)
 }
 
 func (s manifestSource) Warnings() []cnierr.Warning { return s.set.Warnings }

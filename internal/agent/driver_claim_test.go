@@ -187,10 +187,11 @@ func handOver(t *testing.T, a *Agent, machine *kerneltest.Host, server *kubetest
 		return err == nil && len(names) == 0
 	})
 
-	drawn, name := a.claimedDevices("u1")
-	want := map[string][]string{driverName + "/fast": {string(kerneltest.VFAddr(pf, 0))}}
-	assert.Empty(t, cmp.Diff(want, drawn), "devices for networks")
-	assert.Equal(t, driverName, name)
+	drawn := a.claimedDevices("u1")
+	assert.Equal(t, driverName, drawn.Driver)
+	require.Len(t, drawn.Devices, 1, "devices for networks")
+	assert.Equal(t, driverName+"/fast", drawn.Devices[0].Resource)
+	assert.Equal(t, string(kerneltest.VFAddr(pf, 0)), drawn.Devices[0].ID)
 
 	req := protocol.HandoverRequest{Sandbox: plan.Sandbox{ContainerID: "cid", Netns: podNetns}, PodNamespace: "default", PodName: "web", PodUID: "u1", IfNames: []string{"eth0"}}
 	require.NoError(t, s.Handover(t.Context(), req))

@@ -28,8 +28,8 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/devices"
+	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/eventually"
-	"github.com/weftnet/weft/internal/facts"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -209,7 +209,7 @@ func patient(s *Source) *Source {
 // devicesOf queries pod default/name.
 func devicesOf(ctx context.Context, t testing.TB, s *Source, name, uid string) Answer {
 	t.Helper()
-	got, err := s.Devices(ctx, facts.PodRef{Namespace: "default", Name: name, UID: uid})
+	got, err := s.Devices(ctx, &plan.Pod{Namespace: "default", Name: name, UID: uid})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -237,6 +237,17 @@ func TestGet(t *testing.T) {
 	k.pod("bare")
 	want(t, s, "bare", "u3", deviceMap{}, Get, Checkpoint)
 	k.asked("Get", "Get")
+}
+
+func TestDevicesComeContainerByContainer(t *testing.T) {
+	k := newKubelet(t)
+	k.pod("web", "ex.com/vf d c", "ex.com/vf b a")
+	k.checkpoint("u1 ex.com/vf a b c d")
+
+	got, err := k.source().Devices(t.Context(), &plan.Pod{Namespace: "default", Name: "web", UID: "u1"})
+
+	require.NoError(t, err)
+	assert.Equal(t, []string{"c", "d", "a", "b"}, got.Devices["ex.com/vf"])
 }
 
 // An unimplemented Get is not retried until noGetTTL expires or the kubelet restarts.
@@ -330,7 +341,7 @@ func TestNoAnswer(t *testing.T) {
 			ask := func() (Answer, error) {
 				ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 				defer cancel()
-				return s.Devices(ctx, facts.PodRef{Namespace: "default", Name: "web", UID: "u1"})
+				return s.Devices(ctx, &plan.Pod{Namespace: "default", Name: "web", UID: "u1"})
 			}
 
 			_, err := ask()
@@ -372,7 +383,7 @@ func TestNoSocket(t *testing.T) {
 	k.checkpoint("u1 ex.com/vf a")
 	want(t, s, "web", "u1", deviceMap{"ex.com/vf": {"a"}}, Checkpoint)
 	k.write("{")
-	_, err := s.Devices(t.Context(), facts.PodRef{Namespace: "default", Name: "web", UID: "u1"})
+	_, err := s.Devices(t.Context(), &plan.Pod{Namespace: "default", Name: "web", UID: "u1"})
 	wantError(t, err, "kubelet_internal_checkpoint")
 }
 
@@ -399,7 +410,7 @@ func TestOneList(t *testing.T) {
 	k.wait("a List", func() bool { return k.inside == 1 })
 	for range others {
 		all.Go(func() {
-			got, err := s.Devices(t.Context(), facts.PodRef{Namespace: "default", Name: "late", UID: "u1"})
+			got, err := s.Devices(t.Context(), &plan.Pod{Namespace: "default", Name: "late", UID: "u1"})
 			if d := cmp.Diff(deviceMap{"ex.com/vf": {"late"}}, got.Devices); d != "" || err != nil {
 				t.Error(err, d)
 			}
@@ -538,7 +549,7 @@ func TestDevicePluginDir(t *testing.T) {
 	}
 	s := New(Config{KubeletDir: k.dir, DevicePluginDir: dir, Log: slog.New(slog.DiscardHandler)})
 	s.client.lookupTimeout, s.client.callTime = long, long
-	got, err := s.Devices(t.Context(), facts.PodRef{Namespace: "default", Name: "web", UID: "u1"})
+	got, err := s.Devices(t.Context(), &plan.Pod{Namespace: "default", Name: "web", UID: "u1"})
 	if diff := cmp.Diff(map[string][]string{"ex.com/vf": {"a", "init"}, "ex.com/other": nil}, got.Devices); err != nil || diff != "" {
 		t.Error(err, diff)
 	}
