@@ -82,3 +82,38 @@ func TestPodThatKubernetesHasNotEvictedKeepsItsAddress(t *testing.T) {
 
 	sc.wantAddError(ErrInUse, sc.b, sc.ownedBy(replicaSetKind, "dns"), r)
 }
+
+// finishPod ends a pod without deleting it, as a graceful node shutdown does.
+func (sc scene) finishPod(pod Reference) {
+	p := sc.pods[pod.Name]
+	p.Finished = true
+	sc.pods[pod.Name] = p
+}
+
+func TestFinishedPodCountsAsGoneOnlyOnANodeThatIsNotReady(t *testing.T) {
+	for name, c := range map[string]struct {
+		ready bool
+		next  string
+		want  error
+	}{
+		"its replacement":    {false, "dns", nil},
+		"another Deployment": {false, "other", ErrInUse},
+		"a ready node":       {true, "dns", ErrInUse},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sc := newScene(t)
+			sc.starting = true
+			r := withGateway(asking(one, onlyAddr))
+			old := sc.add(sc.a, sc.ownedBy(replicaSetKind, "dns"), r)
+			sc.powerOff(sc.a)
+			sc.a.Ready = c.ready
+			sc.finishPod(old.Pod)
+
+			next := sc.wantAddError(c.want, sc.b, sc.ownedBy(replicaSetKind, c.next), r)
+
+			if c.want == nil {
+				assert.Equal(t, []netip.Addr{onlyAddr}, next.results[0].Contested, "only a probe may give the pod the address")
+			}
+		})
+	}
+}

@@ -66,6 +66,24 @@ func TestWaitForAnAddressEndsWhenNothingSuggestsItsRelease(t *testing.T) {
 	}
 }
 
+func TestPodOfAnotherNamespaceDoesNotWaitForAHandover(t *testing.T) {
+	sc := newScene(t)
+	sc.starting = true
+	r := asking(one, onlyAddr)
+	old := sc.add(sc.a, sc.ownedBy(replicaSetKind, "dns"), r)
+	sc.terminate(old.Pod, 10*time.Second)
+	sc.after(5*time.Second, func() { sc.del(old) })
+	staging := sc.ownedBy(replicaSetKind, "dns")
+	staging.Namespace = "staging"
+
+	sc.wantAddError(ErrInUse, sc.b, staging, r)
+	replacement := sc.add(sc.b, sc.ownedBy(replicaSetKind, "dns"), r)
+
+	// A move between namespaces succeeds once the address is released.
+	sc.stop(replacement)
+	sc.add(sc.b, staging, r)
+}
+
 func TestLostSandboxBlocksAnOutsideAddressOnlyIfItsPodCanEvictIt(t *testing.T) {
 	for _, evicts := range []bool{true, false} {
 		sc := newScene(t)
