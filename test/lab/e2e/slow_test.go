@@ -36,7 +36,7 @@ func (r slowRig) restart(process string) {
 
 func TestSlowADDMeetsKubeletsLimit(t *testing.T) {
 	needs(t, muchTime)
-	const config = "/lab/etc/kubelet.yaml"
+	const config = lab.KubeletConfig
 	r := newSlowRig(t, 12*time.Second, 8*time.Second)
 	r.nad("slow", slowNetwork)
 	usual := r.file(config)
