@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -191,6 +192,36 @@ func TestPluginThatCannotBeExecutedLeavesOneRecord(t *testing.T) {
 			f.sweepAfter(0)
 
 			assert.Equal(t, []journal.Key{"try0-eth0"}, f.recordKeys())
+		})
+	}
+}
+
+func TestOnlyAFailedAddSweepsEightRecords(t *testing.T) {
+	const due = 10
+	for name, c := range map[string]struct {
+		networks string
+		swept    int
+	}{
+		"a healthy pod": {"", 4},
+		"a failed ADD":  {"missing", 8},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newOutage(t, "answer 11", "answer 11")
+			marks := filepath.Join(f.state, statedir.Sweep)
+			for i := range due {
+				f.run("ADD", fmt.Sprint("CNI_CONTAINERID=try", i))
+			}
+			require.NoError(t, os.Remove(filepath.Join(f.dir, "outage")))
+			for i := range due {
+				mark := filepath.Join(marks, fmt.Sprintf("try%d-eth0", i))
+				require.NoError(t, os.Chtimes(mark, time.Now(), time.Now()))
+			}
+			f.pod(networks, c.networks)
+
+			f.run("ADD")
+
+			left := slices.DeleteFunc(f.recordKeys(), func(key journal.Key) bool { return key == "cid1-eth0" })
+			assert.Len(t, left, due-c.swept)
 		})
 	}
 }
