@@ -8,6 +8,8 @@ import (
 	"net/netip"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/internal/cni/hostlink"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/ipam"
@@ -100,5 +102,37 @@ func TestAddressMovesWithItsNIC(t *testing.T) {
 		if avoid.Contains(own) != tt.avoided || err != nil {
 			t.Errorf("%s, range up to %s: avoids %q, %v; want the NIC's address avoided: %t", tt.plugin, tt.last, avoid, err, tt.avoided)
 		}
+	}
+}
+
+func TestTwoSpellingsOfOneLinkAreOneWire(t *testing.T) {
+	links := []kernel.Link{
+		{Name: "eth0", Index: 1, AltNames: []string{"enp1s0"}},
+		{Name: "eth1", Index: 2},
+		{Name: "eth0.7", Index: 3, Lower: 1, VLAN: 7, Kind: "vlan"},
+	}
+	type spelling struct{ plugin, hostLink string }
+	master := spelling{`"macvlan","master":"eth0"`, ""}
+
+	for name, c := range map[string]struct {
+		first, second spelling
+		same          bool
+	}{
+		"host-link and master":  {master, spelling{`"macvlan"`, "eth0"}, true},
+		"an alternative name":   {master, spelling{`"macvlan","master":"enp1s0"`, ""}, true},
+		"a VLAN and its link":   {spelling{`"vlan","master":"eth0","vlanId":7`, ""}, spelling{`"macvlan"`, "eth0.7"}, true},
+		"two NICs":              {master, spelling{`"macvlan"`, "eth1"}, false},
+		"a VLAN of the NIC":     {master, spelling{`"macvlan"`, "eth0.7"}, false},
+		"a link that is absent": {spelling{`"macvlan"`, "ib*"}, master, false},
+		"two kinds of VFs":      {spelling{`"sriov"`, ""}, spelling{`"sriov"`, ""}, false},
+	} {
+		nads := map[string]spelling{"first": c.first, "second": c.second}
+		n := &nodeAddresses{nad: func(_, name string) (*informers.NAD, bool) {
+			config := `{"cniVersion":"1.0.0","type":` + nads[name].plugin + `}`
+			return &informers.NAD{Config: config, Annotations: map[string]string{hostlink.Annotation: nads[name].hostLink}}, true
+		}}
+		n.links.read = func(context.Context) ([]kernel.Link, error) { return links, nil }
+
+		assert.Equal(t, c.same, n.sameWire(t.Context(), "ns/first", "ns/second"), name)
 	}
 }

@@ -36,6 +36,7 @@ func newSegment(t *testing.T) *segmentFixture {
 	t.Helper()
 	s := &segmentFixture{realFixture: newReal(t), other: kerneltest.Netns(t)}
 	s.agent = s.startIPAM("")
+	s.agent.ReleaseEarly(true)
 	t.Cleanup(func() { _, _ = s.host.RemoveLink("otherport"), s.host.RemoveLink("lan") })
 	if err := s.host.AddVeth("otherport", s.other, "eth0"); err != nil {
 		t.Fatal(err)

@@ -30,14 +30,13 @@ func (e takenError) Unwrap() error { return e.error }
 // Attach moves a pod's prepared links into its sandbox and returns them. It is idempotent. If one link
 // fails, all stay on the host. A link gets other addresses if a host answers for one that Weft picked.
 func (h *Handover) Attach(ctx context.Context, s Sandbox) ([]AttachedLink, error) {
-	tried := map[netip.Addr]bool{} // an IPAMClaim can keep an address
+	var repicks ipam.Repicks
 	for {
 		given, err := h.attach(ctx, s)
 		taken, isTaken := errors.AsType[takenError](err)
-		if !isTaken || h.claims == nil || tried[taken.conflicts[0].Address] {
+		if !isTaken || h.claims == nil || !repicks.Again(taken.conflicts) {
 			return given, err
 		}
-		tried[taken.conflicts[0].Address] = true
 
 		// attach has released the pod's lock, which Unprepare takes after the claim's.
 		if errPick := h.claims.PickAgain(ctx, taken.row, taken.conflicts); errPick != nil {

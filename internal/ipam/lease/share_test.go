@@ -97,6 +97,18 @@ func TestAddressOutsideRangesIsUniquePerSegment(t *testing.T) {
 	sc.wantLeasesAfter(time.Second, 0)
 }
 
+func TestNetworksThatNameOneLinkInTwoWaysShareNoAddress(t *testing.T) {
+	sc := newScene(t)
+	byMaster := sc.on(Network{Name: "ns/master", Segment: "eth1"})
+	byHostLink := sc.on(Network{Name: "ns/host-link", Segment: "eth*"})
+	otherNIC := sc.on(Network{Name: "ns/other", Segment: "eth2"})
+	sc.b.agent.cfg.SameWire = func(_ context.Context, first, _ string) bool { return first == byHostLink.Network }
+	sc.add(sc.a, sc.barePod(), byMaster)
+
+	sc.wantAddError(ErrInUse, sc.b, sc.barePod(), byHostLink)
+	sc.add(sc.b, sc.barePod(), otherNIC)
+}
+
 // The lease of a VM or an import is shared, although its address comes from a range.
 func TestAddressInRangeIsNotSharedWithOtherSegment(t *testing.T) {
 	sc := newScene(t)

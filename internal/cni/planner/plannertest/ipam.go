@@ -70,6 +70,9 @@ func (a *Agent) Allocate(ctx context.Context, req protocol.AllocateRequest) ([]i
 	defer a.mu.Unlock()
 	owner := lease.Owner{Record: req.Record, Container: req.Sandbox.ContainerID, Pod: lease.Reference{Namespace: req.PodNamespace, Name: req.PodName}}
 	a.allocator.ReleaseUnusedOf(ctx, req.Evicted)
+	if a.releasesEarly {
+		_ = a.allocator.Resync(ctx) // a store in memory does not fail
+	}
 	results, err := a.allocator.Allocate(ctx, owner, req.Requests)
 	if err != nil {
 		return nil, cnierr.New(cnierr.TryLater, "", "", "%w", err)
@@ -111,6 +114,14 @@ func (a *Agent) Leased(t testing.TB) (ifNames []string) {
 	}
 	slices.Sort(ifNames)
 	return ifNames
+}
+
+// ReleaseEarly says whether the agent releases all unused leases before each allocation. A real one does that in the
+// background, so a caller must work in both cases.
+func (a *Agent) ReleaseEarly(early bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.releasesEarly = early
 }
 
 // Contest makes the agent answer as if a pod on a failed node held every address.

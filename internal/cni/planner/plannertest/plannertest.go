@@ -26,13 +26,14 @@ import (
 
 // Agent answers every request with pod default/pod-a, UID uid-1.
 type Agent struct {
-	mu        sync.Mutex
-	asked     string
-	nads      map[string]string
-	migrating bool
-	contested bool
-	primary   string // set by Launch
-	enforce   func() // set by Enforce
+	mu            sync.Mutex
+	asked         string
+	nads          map[string]string
+	migrating     bool
+	contested     bool
+	releasesEarly bool   // set by ReleaseEarly
+	primary       string // set by Launch
+	enforce       func() // set by Enforce
 
 	// Set by Report.
 	annotations map[string]string
