@@ -62,6 +62,7 @@ add() { ip netns add pod; CNI_COMMAND=ADD CNI_NETNS=/run/netns/pod weft-cni <con
 del() { CNI_COMMAND=DEL weft-cni <conf; }
 serve_dhcp() {
 	dnsmasq --no-daemon --conf-file=/dev/null --port=0 --no-ping --interface=router --dhcp-range=10.9.0.10,10.9.0.20 --dhcp-leasefile=leases &
+	server=$!
 	$PLUGINS/dhcp daemon &
 	daemon=$!
 	await test -S /run/cni/dhcp.sock
