@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/stretchr/testify/assert"
 )
 
 func TestAllocatorStandsInForWhereabouts(t *testing.T) {
@@ -59,4 +61,25 @@ func TestLeasedAddresses(t *testing.T) {
 	if len(r.Probes) != 2 || r.Probes[0].Error != "" || r.Probes[0].From.Address == r.Probes[0].To.Address {
 		t.Errorf("probes: %+v", r.Probes)
 	}
+}
+
+func TestSkippedAddressIsNoLeak(t *testing.T) {
+	t.Parallel()
+	nad := func(name, ipam string) string {
+		return fmt.Sprintf(`---
+{apiVersion: k8s.cni.cncf.io/v1, kind: NetworkAttachmentDefinition, metadata: {name: %s}, spec: {config:
+  '{"cniVersion":"1.0.0","type":"macvlan","master":"eth1","ipam":{%s}}'}}
+`, name, ipam)
+	}
+	files := map[string]string{
+		"networks.yaml": nad("fixed", `"type":"static","addresses":[{"address":"10.8.0.10/24"}]`) +
+			nad("pool", `"type":"weft-ipam","order":"lowest","range":"10.8.0.10-10.8.0.99/24"`),
+		"pod0.yaml": podYAML("a", "fixed"),
+		"pod1.yaml": podYAML("b", "pool"),
+	}
+
+	r := report(t, false, 0, "-f", manifestDir(t, files))
+
+	assert.Empty(t, r.Left)
+	assert.Contains(t, fmt.Sprint(r.Pods[1].Interfaces), "10.8.0.11/24")
 }
