@@ -12,6 +12,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/plugin/alias"
 	"github.com/weftnet/weft/internal/cni/plugin/delegate"
 	"github.com/weftnet/weft/internal/cni/protocol"
 	"github.com/weftnet/weft/internal/cni/results"
@@ -27,7 +28,8 @@ func (t *transaction) addSilently(ctx context.Context, a *plan.Attachment, call 
 	if err := t.replaceIPAM(ctx, &call); err != nil {
 		return nil, err
 	}
-	if !slices.ContainsFunc(call.Network.Plugins, func(plugin netconf.Plugin) bool { return plugin.IPAM == ipam.Type || plugin.IPAM == ownType }) {
+	callsAlias := func(plugin netconf.Plugin) bool { return plugin.IPAM == ipam.Type || plugin.IPAM == alias.StandInType }
+	if !slices.ContainsFunc(call.Network.Plugins, callsAlias) {
 		return t.runner.Add(ctx, call)
 	}
 	admit := call.Admit
@@ -51,14 +53,14 @@ func (t *transaction) replaceIPAM(ctx context.Context, call *delegate.Call) erro
 	if plugin := call.Network.Plugins[0]; !plugin.Traits().Announces || plugin.IPAM == ipam.Type || !facts.IPAM(plugin.IPAM).Configured {
 		return nil
 	}
-	if _, err := delegate.Find(ownType, call.Path); err != nil {
+	if _, err := delegate.Find(alias.StandInType, call.Path); err != nil {
 		return nil //nolint:nilerr // weft-cni is installed only under the name of Multus
 	}
 	r, err := t.runner.AddIPAM(ctx, *call, 0)
 	if err != nil {
 		return err
 	}
-	call.Network, err = withAlias(call.Network, 0, aliasConf{Type: ownType, Result: aliasResultOf(r), Discard: true})
+	call.Network, err = alias.Conf{Type: alias.StandInType, Result: alias.ResultOf(r), Discard: true}.In(call.Network, 0)
 	return err
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/plugin/alias"
 	"github.com/weftnet/weft/internal/cni/plugin/delegate"
 	"github.com/weftnet/weft/internal/ipam"
 )
@@ -50,7 +51,7 @@ func nameIPAM(a *plan.Attachment, err error) error {
 	if name == "dhcp" && errors.Is(err, context.DeadlineExceeded) {
 		return cause.DHCPFailed.Mark(fmt.Errorf("no DHCP server offered an address in time: %w", err))
 	}
-	hasClearErrors := slices.Contains([]string{"static", "host-local", "dhcp", ipam.Type, ownType}, name)
+	hasClearErrors := slices.Contains([]string{"static", "host-local", "dhcp", ipam.Type, alias.StandInType}, name)
 	if name == "" || hasClearErrors {
 		return err
 	}
