@@ -38,7 +38,7 @@ func TestPodOnANarrowBridgeTransfersData(t *testing.T) {
 
 	require.NoError(t, err, "the echo")
 	f.ok("CHECK")
-	f.ok("DEL")
+	f.hotPlug(f.agent, "", 0)
 }
 
 func TestMTUOfABridgesPod(t *testing.T) {

@@ -25,8 +25,9 @@ func newWiredNode(t *testing.T, wiring, keys string) *trafficFixture {
 	t.Helper()
 	f := newTraffic(t, "ptp")
 	t.Cleanup(func() { f.sh(f.host, "for l in br1 spare1 mv0 ipvs0; do ip link del $l || true; done") })
-	f.sh(f.host, `ip link set lan0 address 02:00:00:00:00:10; ip link add br1 up type bridge
+	f.sh(f.host, `ip link set lan0 address 02:00:00:00:00:10
 		ip link add spare0 address 02:00:00:00:00:01 up type veth peer name spare1; ip link set spare1 up
+		ip link add br1 up type bridge
 		`+wiring)
 	f.agent.RunOn(netip.MustParseAddr(nodeAddrs()[0]), netip.MustParseAddr(nodeAddrs()[1]))
 	f.agent.Network("net", `{"cniVersion":"1.0.0","name":"net",`+keys+`}`)
