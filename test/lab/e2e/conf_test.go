@@ -18,7 +18,6 @@ import (
 const (
 	confDir       = "/etc/cni/net.d"
 	publishedConf = confDir + "/00-weft.conflist"
-	aliasConf     = confDir + "/zz-weft.conflist"
 )
 
 // While the primary config is broken or missing, the published conflist is unchanged and the node is

@@ -134,7 +134,7 @@ func (r *rig) installRelease(old build.Release, values ...string) {
 	})
 	r.withoutManifests()
 	for _, n := range r.cp.Nodes() {
-		r.at(n).shell("rm -rf " + publishedConf + " " + aliasConf + " /opt/cni/bin/weft-* /var/lib/weft/*")
+		r.at(n).shell("rm -rf " + publishedConf + " /opt/cni/bin/weft-* /var/lib/weft/*")
 	}
 	r.applyChartCRDs(old.Chart)
 	args := []string{
