@@ -20,7 +20,9 @@ import (
 func TestOneADDIsOneWrite(t *testing.T) {
 	r := newRig(t)
 	r.server.Apply(r.pod("web", "neta"))
+	r.server.Apply(kubeSystem)
 	r.startReady()
+	r.awaitClusterID()
 	r.server.ResetRequests()
 	r.add("web", "neta")
 	if d := cmp.Diff([]string{"pa ADD eth0", "pb ADD net1"}, r.calls()); d != "" {
@@ -49,7 +51,8 @@ func TestOneADDIsOneWrite(t *testing.T) {
 	if r.read(r.published()) != before {
 		t.Error("restarting the agent changed the published conflist")
 	}
-	if d := cmp.Diff([]string{"patch pods web status"}, r.requests()); d != "" { // still the first ADD's write
+	r.awaitClusterID()
+	if d := cmp.Diff([]string{"patch pods web status", "list namespaces"}, r.requests()); d != "" { // the ADD's write, and the start's read
 		t.Error(d)
 	}
 }

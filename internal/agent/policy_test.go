@@ -313,13 +313,18 @@ func TestDisabledPolicyCostsNothing(t *testing.T) {
 	r.putPolicy("default", "lan", onlyProbes)
 	r.attach()
 	r.want("with the feature off", web, stranger)
+	r.awaitClusterID()
+	var ofNamespaces []string
 	for _, q := range r.server.Requests() {
 		assert.NotEqual(t, "multi-networkpolicies", q.Resource)
-		assert.NotEqual(t, "namespaces", q.Resource)
+		if q.Resource == "namespaces" {
+			ofNamespaces = append(ofNamespaces, q.Verb+" "+q.Fields)
+		}
 		if q.Verb == "watch" {
 			assert.Empty(t, q.Namespace)
 		}
 	}
+	assert.Equal(t, []string{"list metadata.name=kube-system"}, ofNamespaces, "only the read of the cluster's ID")
 	_, metrics := r.get("/metrics")
 	assert.NotContains(t, metrics, `verb="policy"`, "weft-cni sent a policy request")
 	assert.NotContains(t, metrics, "weft_policy", "the agent reads counters")

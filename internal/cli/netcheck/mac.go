@@ -5,8 +5,6 @@ package netcheck
 
 import (
 	"context"
-	"encoding/json"
-	"net"
 	"slices"
 
 	"github.com/weftnet/weft/internal/cli"
@@ -36,21 +34,10 @@ func (c *check) checkFixedMAC(ctx context.Context) error {
 	return nil
 }
 
-// fixedMACs reads all keys from which plugins take a MAC address.
+// fixedMACs returns the MAC addresses that the network's configuration gives to every pod.
 func (c *check) fixedMACs() (macs []string) {
-	type keys struct{ MAC string }
 	for _, p := range c.plugins {
-		var conf struct {
-			MAC           string
-			Args          struct{ CNI keys }
-			RuntimeConfig keys
-		}
-		_ = json.Unmarshal(p.Conf, &conf) // the plugin refuses a wrong type
-		for _, text := range []string{conf.MAC, conf.Args.CNI.MAC, conf.RuntimeConfig.MAC} {
-			if mac, err := net.ParseMAC(text); err == nil {
-				macs = append(macs, mac.String())
-			}
-		}
+		macs = append(macs, p.FixedMACs()...)
 	}
 	return macs
 }

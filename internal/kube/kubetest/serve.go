@@ -25,7 +25,7 @@ func route(r *http.Request) (Request, bool) {
 	default:
 		return Request{}, false
 	}
-	req := Request{Labels: r.URL.Query().Get("labelSelector")}
+	req := Request{Labels: r.URL.Query().Get("labelSelector"), Fields: r.URL.Query().Get("fieldSelector")}
 	if segments[0] == "namespaces" && len(segments) > 2 {
 		req.Namespace, segments = segments[1], segments[2:]
 	}

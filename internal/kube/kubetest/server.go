@@ -186,6 +186,7 @@ type Request struct {
 	Name        string
 	Subresource string // status
 	Labels      string // the label selector
+	Fields      string // the field selector
 	Code        int    // response code; 0 if pending or injected by a Fault
 	Body        string
 	Time        time.Time
