@@ -19,7 +19,7 @@ spec:
         resources: [endpointslices]
   matchConditions:
     - name: operator
-      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:weft-operator$')
+      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:.*weft-operator')
   validations:
     - expression: >-
         [object, oldObject].all(o, o == null ||

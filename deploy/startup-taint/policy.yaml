@@ -19,7 +19,7 @@ spec:
         resources: [nodes]
   matchConditions:
     - name: agent
-      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:weft-agent$')
+      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:.*weft-agent')
   variables:
     - name: key
       expression: "'startup-taint.cluster-autoscaler.kubernetes.io/weft'"

@@ -4,10 +4,12 @@
 package install
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 )
 
 func TestClaimPolicyFollowsItsValues(t *testing.T) {
@@ -51,5 +53,18 @@ func TestAgentMayDeletePodsOnlyUnderItsPolicy(t *testing.T) {
 				assert.Contains(t, env, off)
 			}
 		})
+	}
+}
+
+// The API server ignores a binding whose policy does not exist.
+func TestBindingsFollowRenamedPolicies(t *testing.T) {
+	all := kustomizedWithAffixes(t, "prod-", "-v1", "", "operator", "component:services", "component:network-status/strip")
+
+	require.Contains(t, all, "MutatingAdmissionPolicyBinding <nil>/prod-weft-network-status-strip-v1")
+	for key, binding := range all {
+		if kind, _, isBinding := strings.Cut(key, "AdmissionPolicyBinding "); isBinding {
+			policy := fmt.Sprintf("%sAdmissionPolicy <nil>/%s", kind, at(t, binding, "spec", "policyName"))
+			assert.NotNil(t, all[policy], "%s names the %s", key, policy)
+		}
 	}
 }

@@ -142,6 +142,12 @@ func rendered(t *testing.T, at cluster, s set) objects {
 // kustomized builds directories of deploy/. Components are prefixed with "component:".
 func kustomized(t *testing.T, dirs ...string) objects {
 	t.Helper()
+	return kustomizedWithAffixes(t, "", "", dirs...)
+}
+
+// kustomizedWithAffixes is kustomized with a namePrefix and a nameSuffix.
+func kustomizedWithAffixes(t *testing.T, prefix, suffix string, dirs ...string) objects {
+	t.Helper()
 	var resources, components []string
 	for _, path := range dirs {
 		if name, ok := strings.CutPrefix(path, "component:"); ok {
@@ -154,6 +160,7 @@ func kustomized(t *testing.T, dirs ...string) objects {
 	text, err := yaml.Marshal(object{
 		"apiVersion": "kustomize.config.k8s.io/v1beta1", "kind": "Kustomization",
 		"resources": relative(t, resources), "components": relative(t, components),
+		"namePrefix": prefix, "nameSuffix": suffix,
 	})
 	if err != nil {
 		t.Fatal(err)

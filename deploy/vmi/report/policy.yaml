@@ -24,7 +24,7 @@ spec:
     # Others, such as the garbage collector, may still change metadata.
     - name: agent-or-status-change
       expression: >-
-        request.userInfo.username.matches('^system:serviceaccount:[^:]+:weft-agent$') ||
+        request.userInfo.username.matches('^system:serviceaccount:[^:]+:.*weft-agent') ||
         oldObject == null || object.status != oldObject.status
   variables:
     - name: node

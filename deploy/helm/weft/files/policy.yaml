@@ -20,10 +20,10 @@ spec:
         apiVersions: [v1]
         operations: [UPDATE]
         resources: [pods/status]
-  # Any namespace matches, because kustomize does not rewrite a namespace inside an expression.
+  # Kustomize's namespace, namePrefix and nameSuffix change the role's subject, but not this expression.
   matchConditions:
     - name: agent
-      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:weft-agent$')
+      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:.*weft-agent')
   variables:
     - name: node
       expression: request.userInfo.?extra[?'authentication.kubernetes.io/node-name'][?0].orValue('')

@@ -21,7 +21,7 @@ spec:
         resources: [addressleases]
   matchConditions:
     - name: agent
-      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:weft-agent$')
+      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:.*weft-agent')
   variables:
     - name: node
       expression: request.userInfo.?extra[?'authentication.kubernetes.io/node-name'][?0].orValue('')
@@ -102,7 +102,7 @@ spec:
         resources: [ipamclaims, ipamclaims/status]
   matchConditions:
     - name: agent
-      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:weft-agent$')
+      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:.*weft-agent')
   validations:
     # The operator frees an address that its claim no longer lists.
     - expression: oldObject.?status.?ips.orValue([]).all(ip, ip in object.?status.?ips.orValue([]))

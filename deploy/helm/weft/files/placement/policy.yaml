@@ -19,7 +19,7 @@ spec:
         resources: [nodes]
   matchConditions:
     - name: operator
-      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:weft-operator$')
+      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:.*weft-operator')
   variables:
     - name: before
       expression: oldObject.metadata.?labels.orValue({})
