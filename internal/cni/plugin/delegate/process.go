@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	maxStdout = 32 << 20  // the same limit as for a planner message
+	maxStdout = 32 << 20  // for any command; a result has the lower limit MaxResult
 	maxStderr = 256 << 10 // bytes of one plugin's stderr that are forwarded
 	maxText   = 4 << 10   // bytes of each text of an Error
 	// killTimeout bounds the search for processes that a killed plugin left behind.
