@@ -9,6 +9,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner/cached"
 	"github.com/weftnet/weft/internal/cni/validate"
@@ -20,21 +21,32 @@ import (
 // Devices implements planner.Source. The planner asks only for a NAD that takes a device, so the NAD's plugin may get
 // any of the pod's claimed ones.
 func (s Source) Devices(ctx context.Context, pod *plan.Pod) (map[string][]string, error) {
-	s.d.mu.Lock()
-	for _, row := range s.d.store.OfPod(types.UID(pod.UID)) {
-		s.d.offered[device.FunctionOf(row.PreparedDevice)] = row.ClaimUID
+	if err := s.d.offer(ctx, types.UID(pod.UID)); err != nil {
+		return nil, cnierr.New(cnierr.TryLater, "pod "+pod.Namespace+"/"+pod.Name, "", "claimed devices: %w", err)
 	}
-	s.d.mu.Unlock()
 	return s.Source.Devices(ctx, pod)
 }
 
-// mayHavePlugin reports whether a NAD's plugin may have got a claimed VF. The pod's annotation shows that after a restart
-// of the agent, but the pod's owner can edit it. In doubt it may.
-func (d *Driver) mayHavePlugin(addr pci.Addr) bool {
-	d.mu.Lock()
-	offeredBy := d.offered[addr]
-	d.mu.Unlock()
+// offer notes in the journal that a plugin may get the pod's claimed VFs.
+func (d *Driver) offer(ctx context.Context, pod types.UID) error {
+	for _, row := range d.store.OfPod(pod) {
+		if row.Manager != device.SRIOV || row.Offered {
+			continue
+		}
+		c := d.running()
+		if c == nil {
+			return errNotRecovered
+		}
+		if err := c.claims.Offer(ctx, row.ClaimUID); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
+// mayHavePlugin reports whether a NAD's plugin may have got a claimed VF. The journal lacks a plugin that Multus ran, so
+// the pod's annotation counts too. In doubt it may.
+func (d *Driver) mayHavePlugin(addr pci.Addr) bool {
 	takesDevice := func(r validate.Request) bool {
 		nad, known := d.cluster.NAD(r.Network.Namespace, r.Network.Name)
 		return !known || nad.Annotations[facts.ResourceNameAnnotation] != ""
@@ -44,6 +56,6 @@ func (d *Driver) mayHavePlugin(addr pci.Addr) bool {
 			return false
 		}
 		pod, known := d.cluster.PodByUID(string(row.PodUID))
-		return row.ClaimUID == offeredBy || !known || slices.ContainsFunc(validate.Requests(cached.PlanPod(pod), ""), takesDevice)
+		return row.Offered || !known || slices.ContainsFunc(validate.Requests(cached.PlanPod(pod), ""), takesDevice)
 	})
 }

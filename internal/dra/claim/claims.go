@@ -259,7 +259,7 @@ func (c *Claims) reportCorrupt(corrupt *journal.CorruptError, state claimState) 
 }
 
 // salvage rebuilds a record from the valid lines of a corrupt one. A device without a surviving phase
-// is assumed to have been modified and not restored.
+// is assumed to have been modified and not restored. A plugin is assumed to have got the devices.
 func (c *Claims) salvage(corrupt *journal.CorruptError) (in journal.Intent, phases []journal.Phase, known bool) {
 	state, err := decodeState(corrupt.State, c.cfg.Boot)
 	if err != nil || state.phase == none {
@@ -283,6 +283,7 @@ func (c *Claims) salvage(corrupt *journal.CorruptError) (in journal.Intent, phas
 		}
 		phases = append(phases, p)
 	}
+	phases = append(phases, offeredPhase())
 	if state.phase == releasing {
 		phases = append(phases, journal.Phase{Phase: journal.Undoing, Item: journal.WholeCall})
 	}

@@ -32,6 +32,7 @@ type claimState struct {
 	touched      map[int]bool            // devices that Setup may have changed and Free has not restored
 	prepared     map[int]record.Prepared // devices whose Setup finished
 	releaseStart time.Time               // zero until the first attempt to release
+	offered      bool                    // a NAD's plugin may have got the devices in this boot
 }
 
 // inFirstSetup reports whether the setup is unfinished and has never succeeded, so that no pod has the devices.
@@ -78,6 +79,7 @@ func decodeState(stored journal.State, boot string) (claimState, error) {
 	}
 	if !state.sameBoot {
 		clear(state.touched)
+		state.offered = false
 	}
 	return state, nil
 }
@@ -103,6 +105,8 @@ func (state *claimState) add(p journal.Phase) error {
 	case journal.Undoing:
 		state.releaseStart = cmp.Or(state.releaseStart, p.Time)
 		state.phase = releasing
+	case record.Offered:
+		state.offered = true
 	case journal.Displacing: // used only in CNI records
 	case journal.Undone:
 		state.phase = releasing

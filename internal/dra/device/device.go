@@ -217,6 +217,8 @@ type Allocation struct {
 	Picked ipam.Picks           `json:"-"` // those of Addrs that get the default check
 	// Unrestored means that the claim has ended but the device could not be restored.
 	Unrestored bool `json:"-"`
+	// Offered means that a NAD's plugin may have got the device, and left its settings on it.
+	Offered bool `json:"-"`
 }
 
 // Key is the row's primary key.

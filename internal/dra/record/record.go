@@ -8,6 +8,7 @@ import (
 	"net/netip"
 
 	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/pci"
 	"github.com/weftnet/weft/internal/ipam"
@@ -26,6 +27,10 @@ type Claim struct {
 	// driver. Recovery then finishes a partial setup instead of undoing it.
 	Kept bool `json:"kept,omitempty"`
 }
+
+// Offered is a phase of a whole Claim. It is written before a NAD's plugin can get one of the claim's VFs. Releases
+// that do not know it ignore it.
+const Offered journal.Op = "offered"
 
 // Prepared is the result stored in a device's done phase.
 type Prepared struct {
