@@ -12,6 +12,7 @@ import (
 	"path"
 	"strings"
 
+	"github.com/weftnet/weft/test/lab/build"
 	"github.com/weftnet/weft/test/lab/vm"
 )
 
@@ -29,7 +30,23 @@ type BareMachine struct {
 // StartBareMachine boots a VM with Weft's agent, the plugins bridge, macvlan, host-local and tuning, further kernel
 // modules, and further programs of the host. It stops with the control plane.
 func (cp *ControlPlane) StartBareMachine(ctx context.Context, modules []string, programs ...string) (*BareMachine, error) {
-	return cp.startBareMachine(ctx, &machine{memory: 2048, modules: modules}, func(m *BareMachine) error { return m.makeDisk(ctx, programs) })
+	return cp.startBareMachine(ctx, &machine{memory: 2048, modules: modules}, func(m *BareMachine) error { return m.makeDisk(ctx, programs, nil) })
+}
+
+// previousPrograms is the directory of the previous release's programs in a BareMachine.
+const previousPrograms = nodeLab + "/previous"
+
+// StartMixedBareMachine is like StartBareMachine, but also builds build.PreviousRelease, for StartPreviousNode.
+func (cp *ControlPlane) StartMixedBareMachine(ctx context.Context, modules []string, programs ...string) (*BareMachine, error) {
+	release, err := cp.builder.Release(ctx, build.PreviousRelease)
+	if err != nil {
+		return nil, err
+	}
+	previous := map[string]string{}
+	for _, name := range agentPrograms() {
+		previous[path.Join(previousPrograms, name)] = release.Path(name)
+	}
+	return cp.startBareMachine(ctx, &machine{memory: 2048, modules: modules}, func(m *BareMachine) error { return m.makeDisk(ctx, programs, previous) })
 }
 
 func (cp *ControlPlane) startBareMachine(ctx context.Context, hardware *machine, makeDisk func(*BareMachine) error) (*BareMachine, error) {
@@ -54,7 +71,8 @@ func (m *BareMachine) createTaps(ctx context.Context) error {
 		"address add "+DataAddress+"/24 dev "+data)
 }
 
-func (m *BareMachine) makeDisk(ctx context.Context, programs []string) error {
+// makeDisk writes the VM's disk. more maps further paths in the VM to files of the host.
+func (m *BareMachine) makeDisk(ctx context.Context, programs []string, more map[string]string) error {
 	b := m.vm.cp.builder
 	plugins, errPlugins := b.Plugins(ctx)
 	agent, errAgent := b.WeftProgram(ctx, Agent)
@@ -63,6 +81,7 @@ func (m *BareMachine) makeDisk(ctx context.Context, programs []string) error {
 	if err := errors.Join(errPlugins, errAgent, errPlugin, errIP); err != nil {
 		return err
 	}
+	maps.Copy(files, more)
 	files["/bin/busybox"] = vm.Busybox
 	for _, name := range []string{"bridge", "macvlan", "host-local", "tuning"} {
 		files[path.Join(nodeLab, "plugins", name)] = plugins.Path(name)

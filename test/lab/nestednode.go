@@ -76,7 +76,16 @@ ip link set lo up` + nodeSysctls
 
 // StartNode adds a node, creates its Node object and starts its agent with the given agent.yaml. The
 // agent's manifests must be applied; see ApplyAgentManifests.
-func (m *BareMachine) StartNode(ctx context.Context, config string) (_ *NestedNode, err error) {
+func (m *BareMachine) StartNode(ctx context.Context, config string) (*NestedNode, error) {
+	return m.startNode(ctx, agentBinary, config)
+}
+
+// StartPreviousNode is like StartNode, but the node runs the previous release. It needs StartMixedBareMachine.
+func (m *BareMachine) StartPreviousNode(ctx context.Context, config string) (*NestedNode, error) {
+	return m.startNode(ctx, path.Join(previousPrograms, Agent), config)
+}
+
+func (m *BareMachine) startNode(ctx context.Context, agent, config string) (*NestedNode, error) {
 	m.nodes++
 	n := &NestedNode{Name: fmt.Sprint("n", m.nodes)}
 	primary, err := (&Node{Subnet: fmt.Sprintf("10.245.%d.0/24", m.nodes)}).primaryNetwork()
@@ -93,14 +102,14 @@ func (m *BareMachine) StartNode(ctx context.Context, config string) (_ *NestedNo
 		managementLink, dataLink, n.Name, n.PID, n.Enter(), m.address(m.nodes), m.address(0))); err != nil {
 		return nil, err
 	}
-	if err := n.startAgent(ctx); err != nil {
+	if err := n.startAgent(ctx, agent); err != nil {
 		return nil, fmt.Errorf("start the agent of %s: %w\n%s", n.Name, err, tail(filepath.Join(m.vm.Logs, Agent+"-"+n.Name+".log")))
 	}
 	n.cni = libcni.NewCNIConfigWithCacheDir([]string{pluginDir}, m.vm.cp.workspace.path("machine", n.Name), &nestedRunner{node: n})
 	return n, nil
 }
 
-func (n *NestedNode) startAgent(ctx context.Context) error {
+func (n *NestedNode) startAgent(ctx context.Context, agent string) error {
 	cp := n.m.vm.cp
 	client, err := kubernetes.NewForConfig(cp.Config())
 	if err != nil {
@@ -114,7 +123,7 @@ func (n *NestedNode) startAgent(ctx context.Context) error {
 		return err
 	}
 	if err := n.Start(Agent+"-"+n.Name, fmt.Sprintf("echo %s >%s\n%s install --config=%s\nexec %[3]s --config=%[4]s --kubeconfig=%[2]s",
-		Quote(string(config)), agentKubeconfig, agentBinary, agentConfig)); err != nil {
+		Quote(string(config)), agentKubeconfig, agent, agentConfig)); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, n.m.vm.startTimeout(), errors.New("timed out"))

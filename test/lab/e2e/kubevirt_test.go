@@ -8,6 +8,9 @@ import (
 	"regexp"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
 	"github.com/weftnet/weft/test/lab"
 )
 
@@ -42,17 +45,26 @@ spec:
       networks: [{name: default, pod: {}}]
 `
 
-// KubeVirt live-migrates a VM between two nodes. The VM keeps its address and a TCP connection, and its
-// report follows it and agrees with virt-handler.
+// TestKubeVirt runs VMs on two nodes.
 //
 // Real: virt-api, virt-controller, virt-handler, virt-launcher, libvirt, QEMU, the guest and its agent.
 // KubeVirt's daemons run outside pods and without virt-operator, and libvirtd stands in for virtqemud.
 func TestKubeVirt(t *testing.T) {
 	needs(t, vmNode)
 	r := newRig(t)
-	r.withKubeVirt()
+	nodes := r.withKubeVirt()
 	r.kubectl("apply", "--dry-run=server", "--filename=../../../examples/cluster/vm.yaml")
-	lab.Apply(t, fmt.Sprintf(emulatedVM, r.ns), "--namespace="+r.ns)
+
+	t.Run("migration", func(t *testing.T) { r.forVMs(t).migratesWithMasquerade() })
+	t.Run("first addresses", func(t *testing.T) { r.forVMs(t).reportsFirstAddresses() })
+	t.Run("MAC address", func(t *testing.T) { r.forVMs(t).keepsMAC(nodes) })
+}
+
+// forVMs returns the rig for a subtest. It deletes the subtest's VMs, and logs them after a failure.
+func (r *rig) forVMs(t *testing.T) *rig {
+	t.Helper()
+	sub := *r
+	sub.t = t
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Log(r.cp.Kubectl(r.ctx(), "", "--namespace="+r.ns, "get", "vmi,vmim,vminr,events", "--output=yaml"))
@@ -62,43 +74,48 @@ func TestKubeVirt(t *testing.T) {
 			t.Error(err)
 		}
 	})
+	return &sub
+}
+
+// migratesWithMasquerade live-migrates a VM. The VM keeps its address and a TCP connection, and its report follows it
+// and agrees with virt-handler.
+func (r *rig) migratesWithMasquerade() {
+	t := r.t
+	lab.Apply(t, fmt.Sprintf(emulatedVM, r.ns), "--namespace="+r.ns)
 	r.kubectl("wait", "vm/"+vmName, "--for=condition=Ready", "--timeout="+limit.String())
 	source := r.reportFollowsVM()
 	stream, err := r.cp.OpenStream(t.Context(), vmAddress+":7")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := stream.Flows(); err != nil {
-		t.Fatal("before the migration: ", err)
-	}
+	require.NoError(t, err)
+	defer stream.Close()
+	require.NoError(t, stream.Flows(), "before the migration")
 	r.step("the VM runs on %s", source)
 	// The source pod falls silent only when the target announces the address. An ARP request from it before
 	// that would draw the connection back to it.
 	launcher := r.get(r.kubectl("get", "pods", "--selector=kubevirt.io=virt-launcher", "--output=jsonpath={.items[0].metadata.name}"))
 	r.inNetwork(launcher, "ip", "neighbour", "change", lab.DataAddress, "dev", "eth0", "nud", "permanent")
 
-	lab.Apply(t, "apiVersion: kubevirt.io/v1\nkind: VirtualMachineInstanceMigration\nmetadata: {name: drain}\nspec: {vmiName: "+vmName+"}", "--namespace="+r.ns)
-	r.kubectl("wait", "vmim/drain", "--for=jsonpath={.status.phase}=Succeeded", "--timeout="+limit.String())
-	r.step("the VM has migrated")
-	if err := stream.Flows(); err != nil {
-		t.Fatal("after the migration: ", err)
-	}
-	r.step("data flows")
-	r.kubectl("wait", "pod", "--field-selector=spec.nodeName="+source, "--for=jsonpath={.status.phase}=Succeeded", "--timeout="+limit.String())
-	if err := stream.Flows(); err != nil {
-		t.Fatal("after the source pod has ended: ", err)
-	}
-	if target := r.reportFollowsVM(); target == source {
-		t.Errorf("the VM is still on %s", source)
-	}
+	r.migrate(vmName, launcher.Name, stream)
+	assert.NotEqual(t, source, r.reportFollowsVM(), "the VM's node")
 	r.create("other", "lan")
 	r.event("other", "no free address")
 	r.kubectl("delete", "vm/"+vmName, "pod/other")
-	r.reportsFirstAddresses()
 }
 
-// withKubeVirt installs KubeVirt on two further nodes, and enables IPAM, hot-plug and reports.
-func (r *rig) withKubeVirt() {
+// migrate live-migrates a VM away from its launcher pod, and checks that the connection to it survives.
+func (r *rig) migrate(vm, launcher string, stream *lab.Stream) {
+	r.t.Helper()
+	lab.Apply(r.t, "apiVersion: kubevirt.io/v1\nkind: VirtualMachineInstanceMigration\nmetadata: {name: drain}\nspec: {vmiName: "+vm+"}", "--namespace="+r.ns)
+	r.kubectl("wait", "vmim/drain", "--for=jsonpath={.status.phase}=Succeeded", "--timeout="+limit.String())
+	r.step("the VM has migrated")
+	require.NoError(r.t, stream.Flows(), "after the migration")
+	r.step("data flows")
+
+	r.kubectl("wait", "pod/"+launcher, "--for=jsonpath={.status.phase}=Succeeded", "--timeout="+limit.String())
+	require.NoError(r.t, stream.Flows(), "after the source pod has ended")
+}
+
+// withKubeVirt installs KubeVirt on two further nodes, which it returns, and enables IPAM, hot-plug and reports.
+func (r *rig) withKubeVirt() (nodes []*lab.Node) {
 	r.t.Helper()
 	must := func(err error) {
 		if r.t.Helper(); err != nil {
@@ -121,11 +138,13 @@ func (r *rig) withKubeVirt() {
 		must(err)
 		r.t.Cleanup(func() { must(node.Remove(r.ctx())) })
 		must(kubeVirt.AddHandler(r.t.Context(), node))
+		nodes = append(nodes, node)
 	}
 	r.kubectl("rollout", "status", "daemonset/"+agentName, "--namespace="+agentNamespace, "--timeout="+limit.String())
 	must(r.cp.Script(r.t.Context(), "ip address add "+lab.DataAddress+"/24 dev data0"))
 	r.t.Cleanup(func() { must(r.cp.Script(r.ctx(), "ip address flush dev data0")) })
 	r.step("KubeVirt is ready")
+	return nodes
 }
 
 // reportFollowsVM waits until the agent on the VM's node reports what virt-handler does, and returns the

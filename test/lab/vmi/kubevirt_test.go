@@ -26,6 +26,7 @@ func TestKubeVirt(t *testing.T) {
 	t.Run("bridge binding", func(t *testing.T) {
 		nodes := startBridgedNodes(t, kubeVirt)
 		t.Run("a VM keeps its connections", func(t *testing.T) { keepsConnections(t, nodes) })
+		t.Run("a VM of the previous release migrates", func(t *testing.T) { migratesAfterUpgrade(t, nodes) })
 		t.Run("guide", func(t *testing.T) { followGuide(t, nodes) })
 	})
 }

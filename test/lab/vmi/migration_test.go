@@ -7,11 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -19,8 +21,10 @@ import (
 	"github.com/weftnet/weft/test/lab"
 )
 
+const redMAC = "02:00:00:00:60:01"
+
 // migrating is a VM on two networks of one segment, each with a single address per family. red has a
-// sticky address and a fixed MAC, which a migration's target shares. blue has neither.
+// sticky address and a macAddress. blue has neither, and its port drops frames from other MACs than the pod's.
 const migrating = `
 apiVersion: k8s.cni.cncf.io/v1
 kind: NetworkAttachmentDefinition
@@ -35,7 +39,7 @@ kind: NetworkAttachmentDefinition
 metadata: {name: blue}
 spec:
   config: |
-    {"cniVersion": "1.0.0", "type": "bridge", "bridge": "br1", "ipam": {"type": "weft-ipam", "probe": true,
+    {"cniVersion": "1.0.0", "type": "bridge", "bridge": "br1", "macspoofchk": true, "ipam": {"type": "weft-ipam", "probe": true,
       "ipRanges": [{"range": "192.0.2.11-192.0.2.11/24"}, {"range": "2001:db8::11-2001:db8::11/64"}]}}
 ---
 apiVersion: kubevirt.io/v1
@@ -48,7 +52,7 @@ spec:
       domain:
         memory: {guest: 128Mi}
         devices:
-          interfaces: [{name: red, bridge: {}, macAddress: "02:00:00:00:60:01"}, {name: blue, bridge: {}}]
+          interfaces: [{name: red, bridge: {}, macAddress: "` + redMAC + `"}, {name: blue, bridge: {}}]
       networks: [{name: red, multus: {networkName: red}}, {name: blue, multus: {networkName: blue}}]
 `
 
@@ -80,31 +84,74 @@ func keepsConnections(t *testing.T, nodes bridgedNodes) {
 	lab.Apply(t, migrating+"---"+vmPolicy, "--namespace="+r.ns)
 	r.startVM(r.nodes[0])
 	r.flows("after the start", r.red, r.blue)
+	assert.Equal(t, redMAC, r.red.mac, "the guest's MAC on red")
+	blueMAC := r.blue.mac
 	r.wantFiltered("after the start", r.red)
 	r.failMigration()
 	r.migrate()
 	r.wantFiltered("after the migration", r.red)
+	r.wantOtherMACsDropped(r.blue)
 	r.unplug()
 	r.plugAgain()
+	assert.Equal(t, blueMAC, r.blue.mac, "the guest's MAC on blue after a hot-plug")
 	r.wantFiltered("after a hot-plug", r.blue)
 	r.restart()
+	assert.Equal(t, blueMAC, r.blue.mac, "the guest's MAC on blue after a restart")
 }
+
+// migratesAfterUpgrade starts a VM under the previous release, and migrates it to a node with this one. The guest may
+// have another MAC than its new pod, so blue lacks macspoofchk.
+func migratesAfterUpgrade(t *testing.T, nodes bridgedNodes) {
+	t.Helper()
+	previous, err := nodes.machine.StartPreviousNode(t.Context(), bridgedConfig)
+	check(t, err)
+	addBridge(t, previous)
+	r := &migrationRig{cluster: newCluster(t), bridgedNodes: nodes}
+	other := strings.NewReplacer(`"macspoofchk": true, `, "", "192.0.2.1", "192.0.2.2", "::1", "::2", ":60:01", ":60:02") // the earlier guest still runs
+	lab.Apply(t, other.Replace(migrating), "--namespace="+r.ns)
+	r.startVM(previous)
+	r.flows("under the previous release", r.red, r.blue)
+
+	target := r.startTarget("upgrade")
+	r.step("on blue, the guest has %s and the target pod %s", r.blue.mac, r.links(target)[podLink("blue")].MAC)
+	r.finishMigration("upgrade", target, r.red, r.blue)
+
+	r.stopGuest()
+}
+
+// wantOtherMACsDropped checks that macspoofchk is in force: the guest gets no answer while it uses another MAC.
+func (r *migrationRig) wantOtherMACsDropped(n *nic) {
+	r.t.Helper()
+	ask := "arping -q -f -c 3 -I eth0 " + lab.DataAddress
+	r.script(n.guest, "ip link set eth0 address 02:00:00:00:60:99; if "+ask+"; then echo the port passes another MAC >&2; exit 1; fi")
+	r.script(n.guest, "ip link set eth0 address "+n.mac+"; "+ask)
+}
+
+const bridgedConfig = "ipam: {enabled: true}\npolicy: {enabled: true}"
 
 func startBridgedNodes(t *testing.T, kubeVirt *lab.KubeVirt) bridgedNodes {
 	t.Helper()
-	machine, err := lab.Cluster(t).StartBareMachine(t.Context(), []string{"nft_ct", "nf_conntrack_bridge", "nft_meta_bridge"}, kubeVirt.Programs.Path("binding"), kubeVirt.Programs.Path("virt-chroot"))
+	nft, err := exec.LookPath("nft") // for macspoofchk
+	check(t, err)
+	machine, err := lab.Cluster(t).StartMixedBareMachine(t.Context(), []string{"nft_ct", "nf_conntrack_bridge", "nft_meta_bridge"},
+		kubeVirt.Programs.Path("binding"), kubeVirt.Programs.Path("virt-chroot"), nft)
 	check(t, err)
 	_, err = machine.Script(t.Context(), "echo qemu:x:107:107::/:/bin/false >>/etc/passwd")
 	check(t, err)
 	b := bridgedNodes{machine: machine}
 	for range 2 {
-		n, err := machine.StartNode(t.Context(), "ipam: {enabled: true}\npolicy: {enabled: true}")
+		n, err := machine.StartNode(t.Context(), bridgedConfig)
 		check(t, err)
-		_, err = n.Script(t.Context(), "ip link add br1 up type bridge; ip link set data master br1")
-		check(t, err)
+		addBridge(t, n)
 		b.nodes = append(b.nodes, n)
 	}
 	return b
+}
+
+func addBridge(t *testing.T, n *lab.NestedNode) {
+	t.Helper()
+	_, err := n.Script(t.Context(), "ip link add br1 up type bridge; ip link set data master br1")
+	check(t, err)
 }
 
 // startLauncher runs the VM's next pod on a node, and lets KubeVirt take over its links.
@@ -163,6 +210,7 @@ func (r *migrationRig) migrate() {
 	r.t.Helper()
 	r.finishMigration("drain", r.startTarget("drain"), r.red, r.blue)
 	r.wantLease(r.red) // KubeVirt's server answers only the MAC in the spec or of the target's link
+	r.wantLease(r.blue)
 	r.wantTaken("red", "blue")
 }
 
@@ -271,15 +319,21 @@ func (r *migrationRig) finishHotPlug(network string) *nic {
 	return n
 }
 
-// restart stops the VM and starts it on the other node. Only the sticky address stays leased meanwhile.
-func (r *migrationRig) restart() {
+// stopGuest disconnects the guest, and ends its pod.
+func (r *migrationRig) stopGuest() {
 	r.t.Helper()
-	r.patch(r.admin, vms, `{"spec":{"runStrategy":"Halted"}}`)
 	for _, n := range []*nic{r.red, r.blue} {
 		n.stream.Close()
 		r.disconnect(n)
 	}
 	r.end(r.launcher, corev1.PodSucceeded)
+}
+
+// restart stops the VM and starts it on the other node. Only the sticky address stays leased meanwhile.
+func (r *migrationRig) restart() {
+	r.t.Helper()
+	r.patch(r.admin, vms, `{"spec":{"runStrategy":"Halted"}}`)
+	r.stopGuest()
 	check(r.t, r.pods.DeleteCollection(r.t.Context(), *metav1.NewDeleteOptions(0), metav1.ListOptions{}))
 	r.await(vms, name, "status.printableStatus", "Stopped")
 	r.wantTaken("red")

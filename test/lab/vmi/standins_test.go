@@ -120,6 +120,7 @@ func (r *migrationRig) networkStatus(s *sandbox) string {
 // nic is an interface of the VM. A network namespace with an echo server plays the guest behind it.
 type nic struct {
 	network string
+	mac     string
 	ips     []string // of the pod's link; the guest gets only the first, over DHCP
 	guest   lab.Namespaces
 	cable   string // the process that connects the guest to a pod
@@ -135,7 +136,7 @@ func podLink(network string) string { return "pod" + linkHash(network) }
 func (r *migrationRig) plug(s *sandbox, network string) *nic {
 	r.t.Helper()
 	placeholder := r.links(s)[podLink(network)] // it has the MAC and addresses that Weft's link had
-	n := &nic{network: network, ips: placeholder.global()}
+	n := &nic{network: network, mac: placeholder.MAC, ips: placeholder.global()}
 	var err error
 	n.guest, err = r.machine.Hold(r.t.Context(), "unshare -n",
 		"ip tuntap add dev eth0 mode tap; ip link set eth0 up address "+placeholder.MAC+"; nc -ll -p 7 -e cat >/dev/null 2>&1 &")
