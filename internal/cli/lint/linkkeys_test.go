@@ -29,6 +29,14 @@ func TestIgnoredLinkKeysAreReported(t *testing.T) {
 		{"in a chain", `"plugins":[{"type":"macvlan","master":"eth1","vlan":20},{"type":"sbr"}]`, "plugins[0].vlan: has no effect"},
 		{"vlanId on bridge", `"type":"bridge","bridge":"br1","vlanId":20`, `reads the VLAN from "vlan"`},
 		{"vlan on the vlan plugin", `"type":"vlan","master":"eth1","vlan":20`, `reads the VLAN from "vlanId"`},
+		{"vlanID on macvlan", `"type":"macvlan","master":"eth1","vlanID":20`, "vlanID: has no effect"},
+		{"VLAN on macvlan", `"type":"macvlan","master":"eth1","VLAN":20`, "VLAN: has no effect"},
+		{"vlanID on bridge", `"type":"bridge","bridge":"br1","vlanID":20`, `vlanID: has no effect; the bridge plugin reads the VLAN from "vlan"`},
+		{"vlan on host-device", `"type":"host-device","device":"eth1","vlan":20`, "set device to the node's link for that VLAN"},
+		{"vlanId on host-device by address", `"type":"host-device","pciBusID":"0000:03:10.0","vlanId":20`, "host-device does not tag"},
+		{"bridge for master", `"type":"macvlan","bridge":"br0"`, "bridge: has no effect, so macvlan uses the link of the node's default route"},
+		{"parent for master", `"type":"macvlan","parent":"eth1"`, "parent: has no effect"},
+		{"interface for master", `"type":"ipvlan","interface":"eth1"`, "interface: has no effect, so ipvlan uses"},
 		{"master on bridge", `"type":"bridge","master":"eth1"`, "master: has no effect"},
 		{"master on cnv-bridge", `"type":"cnv-bridge","bridge":"br1","master":"eth1"`, "master: has no effect"},
 	} {
@@ -36,7 +44,8 @@ func TestIgnoredLinkKeysAreReported(t *testing.T) {
 			got := findings(t, nadDoc("lan", c.keys))
 
 			require.Len(t, got, 1)
-			isFault := !slices.Contains([]string{"no master", "vlan on macvtap", "master on bridge", "master on cnv-bridge"}, c.name)
+			warnings := []string{"vlan on macvtap", "master on bridge", "master on cnv-bridge", "bridge for master", "parent for master", "interface for master"}
+			isFault := !slices.Contains(warnings, c.name)
 			assert.Equal(t, isFault, got[0].Severity == rule.Fault)
 			assert.Equal(t, isFault, strings.Contains(got[0].String(), refused))
 			assert.Equal(t, rule.MisplacedKey, got[0].Rule)
@@ -61,12 +70,25 @@ func TestEffectiveOrRedundantLinkKeysGetNoWarning(t *testing.T) {
 		{"vlan on bridge", `"type":"bridge","bridge":"br1","vlan":20`},
 		{"vlanId repeats vlan", `"type":"bridge","bridge":"br1","vlan":20,"vlanId":20`},
 		{"vlanId on the vlan plugin", `"type":"vlan","master":"eth1","vlanId":20`},
+		{"VLAN on bridge", `"type":"bridge","bridge":"br1","VLAN":20`},
+		{"vlanID on the vlan plugin", `"type":"vlan","master":"eth1","vlanID":20`},
+		{"vlanID on OVN-Kubernetes", `"type":"ovn-k8s-cni-overlay","topology":"localnet","vlanID":20`},
+		{"device on the same VLAN", `"type":"host-device","device":"eth1.20","vlan":20`},
+		{"vlan on sriov", `"type":"sriov","vlan":20,"deviceID":"0000:03:10.0"`},
+		{"no link at all", `"type":"macvlan"`},
+		{"bridge beside master", `"type":"macvlan","master":"br0","bridge":"br0"`},
 		{"master and vlan on ovs", `"type":"ovs","bridge":"br1","master":"eth1","vlan":20`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			assert.Empty(t, findings(t, nadDoc("lan", c.keys)))
 		})
 	}
+}
+
+func TestHostLinkReplacesAMisnamedMaster(t *testing.T) {
+	nad := nadDoc("lan", `"type":"macvlan","parent":"eth1"`)
+
+	assert.Empty(t, findings(t, replaced(nad, "{name: lan}", "{name: lan, annotations: {weftnet.github.io/host-link: eth1}}")))
 }
 
 func TestHostLinkCanNameTheVLAN(t *testing.T) {

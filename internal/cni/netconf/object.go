@@ -137,12 +137,18 @@ func (o *Object) Inherit(list *Object) *Object {
 
 // getFold is like Get but ignores letter case, as encoding/json does for struct fields.
 func (o *Object) getFold(key string) (json.RawMessage, bool) {
+	m, ok := o.memberFold(key)
+	return m.value, ok
+}
+
+// memberFold returns the last member whose name is key in any letter case.
+func (o *Object) memberFold(key string) (member, bool) {
 	for _, m := range slices.Backward(o.members) {
 		if strings.EqualFold(m.name, key) {
-			return m.value, true
+			return m, true
 		}
 	}
-	return nil, false
+	return member{}, false
 }
 
 // Set replaces the first occurrence of key and drops its duplicates, or appends the key. value must be

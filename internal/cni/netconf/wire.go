@@ -27,6 +27,8 @@ func (p Plugin) Wire() facts.Wire {
 		return facts.Wire{Link: cmp.Or(conf.Bridge, facts.DefaultBridge), VLAN: facts.BridgeVLAN(conf.VLAN)}
 	case traits.Name == "ptp":
 		return facts.Wire{Kind: facts.WireRouted}
+	case traits.Name == "host-device": // the link leaves the node, and gets no tag
+		return facts.Wire{}
 	case traits.LinkKey == "" && traits.Creates != "": // a link that exists only in the pod
 		return facts.Wire{}
 	}

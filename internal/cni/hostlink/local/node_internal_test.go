@@ -38,7 +38,7 @@ func TestHostDevicesLinkIsFoundInSysfs(t *testing.T) {
 			Node:     plan.NodeRisk{Change: plan.MovesLink},
 		}
 
-		assert.Equal(t, c.want, changedLink(a, links, sysfs).Name, name)
+		assert.Equal(t, c.want, findLink(a, "", links, sysfs).Name, name)
 	}
 }
 
