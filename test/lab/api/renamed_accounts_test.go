@@ -127,6 +127,10 @@ func newRenamedRig(t *testing.T) renamedRig {
 	r.kubectl("", "wait --for=condition=Established crd --all")
 	r.kubectl("", "delete validatingwebhookconfigurations,mutatingwebhookconfigurations --all") // no operator runs
 	r.kubectl(guardedObjects, "create --filename=-")
+
+	// kubectl reads an object before it changes it.
+	r.kubectl("", "create clusterrole reader --verb=get --resource=*.*")
+	r.kubectl("", "create clusterrolebinding reader --clusterrole=reader --group=system:serviceaccounts")
 	return r
 }
 
