@@ -37,7 +37,8 @@ tls-server-name, insecure-skip-tls-verify; token, tokenFile,
 client-certificate(-data) with client-key(-data). Other fields are rejected.
 Required RBAC permissions: get pods, patch pods/status, create events,
 get network-attachment-definitions.k8s.cni.cncf.io; for networks that use DRA
-devices, get resourceclaims and list resourceslices of resource.k8s.io.
+devices, get resourceclaims and list resourceslices of resource.k8s.io; for the
+MAC addresses of KubeVirt VMs, list namespaces.
 
 See weft-planner --help for the protocol on stdin and stdout.
 

@@ -5,6 +5,7 @@ package netcheck
 
 import (
 	"context"
+	"net"
 	"slices"
 
 	"github.com/weftnet/weft/internal/cli"
@@ -37,7 +38,11 @@ func (c *check) checkFixedMAC(ctx context.Context) error {
 // fixedMACs returns the MAC addresses that the network's configuration gives to every pod.
 func (c *check) fixedMACs() (macs []string) {
 	for _, p := range c.plugins {
-		macs = append(macs, p.FixedMACs()...)
+		for _, text := range p.FixedMACs() {
+			if mac, err := net.ParseMAC(text); err == nil {
+				macs = append(macs, mac.String())
+			}
+		}
 	}
 	return macs
 }

@@ -5,11 +5,12 @@ package netconf
 
 import (
 	"encoding/json"
-	"net"
+	"slices"
 )
 
 // FixedMACs returns the MAC addresses in the plugin's configuration, from all keys in which plugins look for one.
-func (p Plugin) FixedMACs() (macs []string) {
+// It does not validate them.
+func (p Plugin) FixedMACs() []string {
 	type keys struct{ MAC string }
 	var conf struct {
 		MAC           string
@@ -18,10 +19,6 @@ func (p Plugin) FixedMACs() (macs []string) {
 	}
 	_ = json.Unmarshal(p.Conf, &conf) // the plugin refuses a wrong type
 
-	for _, text := range []string{conf.MAC, conf.Args.CNI.MAC, conf.RuntimeConfig.MAC} {
-		if mac, err := net.ParseMAC(text); err == nil {
-			macs = append(macs, mac.String())
-		}
-	}
-	return macs
+	macs := []string{conf.MAC, conf.Args.CNI.MAC, conf.RuntimeConfig.MAC}
+	return slices.DeleteFunc(macs, func(mac string) bool { return mac == "" })
 }
