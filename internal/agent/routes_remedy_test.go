@@ -204,6 +204,7 @@ func TestRouteRemediesLetPacketsArrive(t *testing.T) {
 func TestExplainedRouteToTheOwnNodeAgreesWithKernel(t *testing.T) {
 	const macvlan = `{"type":"macvlan","master":"lan0",%s"ipam":{"type":"static","addresses":[{"address":"10.9.0.20/24"}]%s}}`
 	r := newRemedyRig(t, binaries.Plugins(t))
+	r.onHost("ip address add 10.1.0.1/24 dev primary1") // the primary network's gateway
 	toNode := remedyCase{peer: routeNodeIP}
 
 	for name, c := range map[string]struct {

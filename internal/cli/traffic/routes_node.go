@@ -104,6 +104,7 @@ func (l link) isNodesSource(ip netip.Addr) bool {
 // divert changes a judged path to one whose connection leaves by the primary network, and returns what is not checked.
 func (p *Path) divert(from link) (untested string) {
 	p.ViaPrimary = true
+	p.Unless = nil // they concern this network's policies
 	if !p.Allowed {
 		p.Allowed = true
 		p.From.NotEnforced = "the connection does not use this network"
