@@ -91,9 +91,9 @@ func (b *bench) single(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		b.add(s.rows("1 pod, 1 network", 0.9, noise)...)
+		b.add(s.rows("1 pod, 1 network, `host-local`", 0.9, noise)...)
 
-		adds, dels := newRow("1 pod, 1 network: API requests per ADD", ""), newRow("1 pod, 1 network: API requests per DEL", "")
+		adds, dels := newRow("1 pod, 1 network, `host-local`: API requests per ADD", ""), newRow("1 pod, 1 network, `host-local`: API requests per DEL", "")
 		for _, n := range nodes {
 			add, del, err := n.requests(ctx, macvlans(1))
 			if err != nil {
@@ -112,10 +112,10 @@ func (b *bench) single(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		b.add(s.rows("1 pod, 8 networks", 1, 0.6)...)
+		b.add(s.rows("1 pod, 8 networks, `host-local`", 1, 0.6)...)
 		s[weft] = s[concurrent]
 		delete(s, previous)
-		b.add(s.row("1 pod, 8 networks, `concurrentPlugins`: ADD + DEL",
+		b.add(s.row("1 pod, 8 networks, `host-local`, `concurrentPlugins`: ADD + DEL",
 			func(c cycles) float64 { return c.medianAdd() + c.medianDel() }).ratioLimit(0.5))
 		return nil
 	})
@@ -123,7 +123,7 @@ func (b *bench) single(ctx context.Context) error {
 
 // burst measures many pods at once.
 func (b *bench) burst(ctx context.Context) error {
-	work := fmt.Sprintf("%d pods at once, 2 networks", b.width)
+	work := fmt.Sprintf("%d pods at once, 2 networks, `host-local`", b.width)
 	cycle := func(n *node) (cycles, error) { return n.cycle(ctx, b.width, macvlans(2)) }
 	return b.withCluster(ctx, false, func(c *cluster) error {
 		nodes, err := c.startNodes(ctx, contenders()...)

@@ -159,7 +159,7 @@ func (n *node) cycle(ctx context.Context, count int, networks []string) (c cycle
 	if c.add, err = n.batch(ctx, pods, n.attach); err != nil {
 		return c, err
 	}
-	if err := n.verify(ctx, count, len(networks)); err != nil {
+	if err := n.verify(ctx, count, n.cluster.addressesOn(networks)); err != nil {
 		return c, err
 	}
 	if c.del, err = n.batch(ctx, pods, n.detach); err != nil {
@@ -190,15 +190,23 @@ func (n *node) reserved() int {
 	return len(files)
 }
 
-// verify checks that at least count pods report the given number of secondary networks.
-func (n *node) verify(ctx context.Context, count, networks int) error {
+// addressesOn returns the number of addresses that a pod gets on the networks.
+func (c *cluster) addressesOn(networks []string) (count int) {
+	for _, name := range networks {
+		count += max(strings.Count(c.networks[name], `"range":`), 1)
+	}
+	return count
+}
+
+// verify checks that at least count pods report the given number of secondary addresses.
+func (n *node) verify(ctx context.Context, count, addresses int) error {
 	list, err := n.Client.CoreV1().Pods(namespace).List(ctx, metav1.ListOptions{FieldSelector: "spec.nodeName=" + n.Name})
 	if err != nil {
 		return err
 	}
-	attached := n.reserved() / (networks + 1)
+	attached := n.reserved() / (addresses + 1)
 	if n.column != alone {
-		if attached, err = countAttached(list.Items, networks, n.column != static); err != nil {
+		if attached, err = countAttached(list.Items, addresses, n.column != static); err != nil {
 			return err
 		}
 	}
@@ -208,8 +216,8 @@ func (n *node) verify(ctx context.Context, count, networks int) error {
 	return nil
 }
 
-// countAttached counts the pods whose network-status has one address for each secondary network.
-func countAttached(pods []corev1.Pod, networks int, unique bool) (count int, err error) {
+// countAttached counts the pods whose network-status has the given number of secondary addresses.
+func countAttached(pods []corev1.Pod, addresses int, unique bool) (count int, err error) {
 	holders := map[string]string{}
 	for _, p := range pods {
 		var status []struct {
@@ -221,17 +229,18 @@ func countAttached(pods []corev1.Pod, networks int, unique bool) (count int, err
 		}
 		found := 0
 		for _, network := range status {
-			if network.Default || len(network.IPs) != 1 {
+			if network.Default {
 				continue
 			}
-			address := network.IPs[0]
-			if unique && holders[address] != "" {
-				return 0, fmt.Errorf("pods %s and %s both have the address %s", holders[address], p.Name, address)
+			for _, address := range network.IPs {
+				if unique && holders[address] != "" {
+					return 0, fmt.Errorf("pods %s and %s both have the address %s", holders[address], p.Name, address)
+				}
+				holders[address] = p.Name
+				found++
 			}
-			holders[address] = p.Name
-			found++
 		}
-		if found == networks {
+		if found == addresses {
 			count++
 		}
 	}

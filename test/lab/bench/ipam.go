@@ -99,11 +99,11 @@ func (b *bench) allocation(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		b.add(s.row("1 address: ADD", cycles.medianAdd).ratioLimit(1).charted(),
-			weftRow("1 address: ADD, ratio to the baseline", "", s[weft].medianAdd()/s[static].medianAdd()).limit(1.1),
-			s.row("1 address: DEL", cycles.medianDel))
+		b.add(s.row("1 address, no link: ADD", cycles.medianAdd).ratioLimit(1).charted(),
+			weftRow("1 address, no link: ADD, ratio to the baseline", "", s[weft].medianAdd()/s[static].medianAdd()).limit(1.1),
+			s.row("1 address, no link: DEL", cycles.medianDel))
 
-		adds, dels := newRow("1 address: API requests to allocate", ""), newRow("1 address: API requests to release", "")
+		adds, dels := newRow("1 address, no link: API requests to allocate", ""), newRow("1 address, no link: API requests to release", "")
 		for _, n := range nodes[1:] {
 			add, del, err := n.requests(ctx, []string{ipamType(n.column)})
 			if err != nil {
@@ -112,30 +112,8 @@ func (b *bench) allocation(ctx context.Context) error {
 			adds.Values[n.column], dels.Values[n.column] = float64(add.ipam)/countedPods, float64(del.ipam)/countedPods
 		}
 		b.add(adds.limit(1), dels)
-		if err := b.defaultCheck(ctx, c); err != nil {
-			return err
-		}
 		return b.rates(ctx, nodes, create)
 	})
-}
-
-// defaultCheck measures the time that the check for other hosts adds to an interface.
-func (b *bench) defaultCheck(ctx context.Context, c *cluster) error {
-	const checked, unchecked column = "checked", "unchecked"
-	if err := c.addNetwork(ctx, "leased", macvlanWith("leased", `{"type":"weft-ipam","range":"10.102.0.0/22"}`)); err != nil {
-		return err
-	}
-	nodes, err := c.startNodes(ctx, weftWith(checked, "ipam: {enabled: true}"), weftWith(unchecked, "ipam: {enabled: true, probe: false}"))
-	if err != nil {
-		return err
-	}
-
-	s, err := interleave(nodes, b.warmup, b.runs, func(n *node) (cycles, error) { return n.cycle(ctx, 1, []string{"leased"}) })
-	if err != nil {
-		return err
-	}
-	b.add(weftRow("1 address on macvlan: time of the check for other hosts", "ms", s[checked].medianAdd()-s[unchecked].medianAdd()).limit(40))
-	return nil
 }
 
 // leaseCreator returns a function that creates a lease with the agent's credentials. Every allocator
@@ -156,7 +134,7 @@ func (n *node) leaseCreator(ctx context.Context) (func(context.Context) error, e
 }
 
 func (b *bench) rates(ctx context.Context, nodes []*node, create func(context.Context) error) error {
-	work := fmt.Sprintf("%d ADDs at once: ", b.width)
+	work := fmt.Sprintf("%d ADDs at once, no link: ", b.width)
 	rate := newRow(work+"addresses per second", "").higherIsBetter()
 	requests := newRow(work+"API requests per address", "")
 	all := map[column][]float64{}

@@ -45,6 +45,7 @@ type part struct {
 func parts() []part {
 	return []part{
 		{"pods", (*bench).runningPods},
+		{"defaults", (*bench).defaults},
 		{"single", (*bench).single},
 		{"burst", (*bench).burst},
 		{"large", (*bench).largeNodes},
@@ -78,12 +79,12 @@ func parseFlags(args []string) (o options, err error) {
 
 	f := flag.NewFlagSet("bench", flag.ExitOnError)
 	selected := f.String("parts", strings.Join(names, ","), "`parts` to measure; only a run of all is published, and an empty list rewrites the page from the stored results")
-	f.IntVar(&o.runs, "runs", 100, "measured `runs` with one pod; twice as many for one address, a fifth for a large node or a daemon's start")
+	f.IntVar(&o.runs, "runs", 100, "measured `runs` with one pod; twice as many for one address, and fewer for slow loads")
 	f.IntVar(&o.warmup, "warmup", 2, "discarded `runs` before them")
 	f.IntVar(&o.bursts, "bursts", 11, "measured `runs` with many pods at once")
 	f.IntVar(&o.width, "width", 50, "`number` of concurrent ADDs or DELs")
 	f.IntVar(&o.pods, "pods", 100, "`number` of pods to start with a kubelet; 30% as many with 8 networks")
-	f.IntVar(&o.rounds, "rounds", 5, "`runs` per contender with those pods")
+	f.IntVar(&o.rounds, "rounds", 5, "`runs` per contender with those pods, and with many ADDs at once that use cluster-wide IPAM")
 	f.IntVar(&o.nads, "nads", 10000, "`number` of NADs in the large cluster")
 	f.IntVar(&o.addresses, "addresses", 300, "maximum `number` of ADDs for an allocation rate")
 	f.DurationVar(&o.window, "window", 15*time.Second, "maximum `time` for an allocation rate")

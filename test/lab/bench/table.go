@@ -25,6 +25,7 @@ const (
 
 	// These are measured, but have no column in the table.
 	concurrent column = "Weft with concurrentPlugins"
+	unchecked  column = "Weft without the check for other hosts"
 	static     column = "static"
 )
 
