@@ -1,5 +1,6 @@
 # An IPv6-only network and a dual-stack one. A pod can request its address in one family
 # and leave the other to IPAM.
+# "order": "lowest" makes the addresses easy to read. Without it, a picked IPv6 address is usable sooner.
 apiVersion: k8s.cni.cncf.io/v1
 kind: NetworkAttachmentDefinition
 metadata:

@@ -9,9 +9,11 @@
 // the link there. Each step runs only if the Conf asks for it:
 //
 //  1. Discard makes the link of a migration's target discard all frames. weft-cni must end that.
-//  2. Contested fails the call unless a pod on a failed node is silent.
-//  3. Probe or Picked fails the call if another host has an address.
-//  4. The result is printed.
+//  2. Hurry shortens the kernel's duplicate address detection. weft-cni must end that.
+//  3. Contested fails the call unless a pod on a failed node is silent.
+//  4. Probe or Picked fails the call if another host has an address.
+//  5. Handback takes the packet sockets of those probes. weft-cni must close them.
+//  6. The result is printed.
 //
 // A failure reaches weft-cni only as text in the plugin's error. See [ipam.FindConflict] and [cause.ID.Tag].
 package alias
@@ -61,7 +63,7 @@ func Run(ctx context.Context, sb plan.Sandbox, stdin []byte, stderr io.Writer) (
 	}
 
 	l := link{netns: sb.Netns, name: sb.IfName, stderr: stderr}
-	defer l.close()
+	defer l.close(plugin.IPAM.Handback)
 	return out, l.prepare(ctx, &plugin.IPAM)
 }
 
@@ -80,6 +82,9 @@ func (l *link) prepare(ctx context.Context, conf *Conf) error {
 			l.warn("the plugin may announce a migrating VM's addresses too early", err)
 		}
 	}
+	if conf.Hurry {
+		_ = l.do(func(ns *kernel.Netns) error { return ns.Hurry(l.name) }) // the ADD only takes longer
+	}
 	if len(conf.Contested) > 0 {
 		if err := l.probeContested(ctx, conf.Contested, conf.Result.IPs); err != nil {
 			return err
@@ -90,7 +95,7 @@ func (l *link) prepare(ctx context.Context, conf *Conf) error {
 	case conf.Probe:
 		return l.probe(ctx, conf.Result.IPs)
 	case len(conf.Picked) > 0:
-		return l.probePicked(ctx, conf.Picked)
+		return l.probePicked(ctx, conf.Picked, conf.StayUp)
 	}
 	return nil
 }
@@ -105,8 +110,9 @@ func (l *link) do(f func(*kernel.Netns) error) (err error) {
 	return f(l.opened)
 }
 
-func (l *link) close() {
+func (l *link) close(handback Handback) {
 	if l.opened != nil {
+		handback.send(l.opened.TakeProbeSockets())
 		l.opened.Close()
 	}
 }

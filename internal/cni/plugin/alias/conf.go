@@ -29,10 +29,15 @@ type Conf struct {
 	Probe bool `json:"probe,omitempty"`
 	// Picked has the addresses for the default check.
 	Picked ipam.Picks `json:"picked,omitempty"`
+	// StayUp leaves the link up after the default check.
+	StayUp bool `json:"stayUp,omitempty"`
 	// Contested has the addresses that a pod on a failed node may still have.
 	Contested []netip.Addr `json:"contested,omitempty"`
 	// Discard makes the link discard all frames. The caller ends that when the plugin has returned.
 	Discard bool `json:"discard,omitempty"`
+	// Hurry shortens duplicate address detection. The caller ends that when the network's plugins have returned.
+	Hurry    bool     `json:"hurry,omitempty"`
+	Handback Handback `json:"handback,omitzero"`
 }
 
 // In returns a copy of n in which plugin i has conf as its ipam section.

@@ -37,9 +37,12 @@ func (l *link) probe(ctx context.Context, ips []ipam.Address) error {
 }
 
 // probePicked is probe for the default check. Nobody has asked for it, so it says nothing if the link cannot probe.
-func (l *link) probePicked(ctx context.Context, picked ipam.Picks) error {
+func (l *link) probePicked(ctx context.Context, picked ipam.Picks, stayUp bool) error {
 	var found []kernel.Conflict
 	_ = l.do(func(ns *kernel.Netns) (err error) {
+		if stayUp {
+			_ = ns.SetUp(l.name, true) // the probe tries again, and leaves a link that was up as it is
+		}
 		found, err = ns.QuickProbe(ctx, l.name, picked)
 		return err
 	})
