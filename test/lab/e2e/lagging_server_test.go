@@ -56,7 +56,7 @@ func restartOnLaggingServer(r *rig, streamed bool) {
 	lagging.SetInRotation(false)
 	r.installChart(withPolicies, "--set=operator.enabled=false")
 	r.agentReady()
-	require.Equal(t, streamed, r.listRequests("namespaces") == 0, "whether the agent's lists are streamed")
+	require.Equal(t, streamed, r.listRequests("runtimeclasses") == 0, "whether the agent's lists are streamed")
 
 	r.nad("data", `{"cniVersion":"1.0.0","type":"macvlan","master":"data","ipam":{"type":"host-local","subnet":"10.85.0.0/24"}}`)
 	r.create("client", "data")
