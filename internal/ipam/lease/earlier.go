@@ -70,7 +70,7 @@ func (k *claimKeeper) earliest(ctx context.Context, c Claim, space string, addr 
 			return best, nil
 		case err != nil:
 			return best, err
-		case !sameClaim(l.Spec.Claim, c.reference()) || foreign(l, k.sched.now()):
+		case !sameClaim(l.Spec.Claim, c.reference()) || k.node.purposeOf(l) == Foreign:
 			return best, nil
 		}
 		best = addr

@@ -127,7 +127,7 @@ func TestDeclinedLeaseIsNotRestored(t *testing.T) {
 	sc.startAgent(sc.a)
 	sc.run(time.Minute)
 	sc.stop(s)
-	if l := sc.lease(onlyAddr); l == nil || !foreign(l, sc.now()) || len(sc.conflicts) > 0 {
+	if l := sc.lease(onlyAddr); l == nil || PurposeOf(l, sc.now()) != Foreign || len(sc.conflicts) > 0 {
 		t.Errorf("got %+v and the conflicts %v, want a lease for the other host and none", l, sc.conflicts)
 	}
 }

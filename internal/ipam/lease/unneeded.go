@@ -63,7 +63,7 @@ func withAnnotation(l *Lease, key, value string) *Lease {
 // workload's own claims, and then asks the operator for an unneeded address. If neither helps, it returns cause.
 func (k *claimKeeper) unblock(ctx context.Context, asg *assignment, cause error) error {
 	rival, _ := errors.AsType[inUseError](cause)
-	kept := rival.lease != nil && rival.lease.Spec.Claim != nil && len(rival.lease.Spec.Holders) == 0
+	kept := rival.lease != nil && rival.lease.Spec.Claim != nil && k.node.purposeOf(rival.lease) != Held
 	full, isFull := errors.AsType[fullError](cause)
 	if !kept && !isFull {
 		return cause
