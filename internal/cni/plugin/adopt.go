@@ -38,7 +38,13 @@ func (h *handler) adopt(ctx context.Context, req apply.Request) (apply.Response,
 	}
 	ctx, cancel := context.WithTimeout(ctx, h.cleanupTime())
 	defer cancel()
-	h.req.sandbox = add.Sandbox
+	found := h.handlerOf(add.Sandbox)
+	defer found.closeNetns()
+	return found.recordAdopted(ctx, req.PodUID, add)
+}
+
+// recordAdopted records the runtime's ADD of the sandbox, unless it has a record.
+func (h *handler) recordAdopted(ctx context.Context, podUID string, add multuscache.RuntimeAdd) (apply.Response, error) {
 	rec, _, err := h.acquire(ctx, h.key())
 	if err != nil {
 		return apply.Response{}, err
@@ -49,12 +55,12 @@ func (h *handler) adopt(ctx context.Context, req apply.Request) (apply.Response,
 	}
 
 	pod := add.Sandbox.Pod()
-	return apply.Response{Outcome: apply.Done}, h.begin(rec.Begin, req.PodUID, record.Body{
+	return apply.Response{Outcome: apply.Done}, h.begin(rec.Begin, podUID, record.Body{
 		Host:     hostID(),
 		ConfName: add.Conf.Name,
 		Plugged:  true,
 		Adopted:  true,
 		Taken:    []json.RawMessage{add.Result},
-		Plan:     plan.Plan{PodNamespace: pod.Namespace, PodName: pod.Name, PodUID: req.PodUID, Attachments: []plan.Attachment{add.Attachment.Attachment}},
+		Plan:     plan.Plan{PodNamespace: pod.Namespace, PodName: pod.Name, PodUID: podUID, Attachments: []plan.Attachment{add.Attachment.Attachment}},
 	})
 }

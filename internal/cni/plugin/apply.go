@@ -92,7 +92,13 @@ func (h *handler) applyRequest(ctx context.Context, req apply.Request) (apply.Re
 		return apply.Response{}, err
 	}
 
-	h.req.sandbox = s.Body.Sandbox
+	recorded := h.handlerOf(s.Body.Sandbox)
+	defer recorded.closeNetns()
+	return recorded.runTask(ctx, rec, s, req)
+}
+
+// runTask does a request's task for the sandbox, whose record is locked.
+func (h *handler) runTask(ctx context.Context, rec *journal.Record, s *record.Sandbox, req apply.Request) (apply.Response, error) {
 	switch req.Task {
 	case apply.Plug:
 		return h.hotPlug(ctx, rec, s, req.Launcher)
@@ -187,7 +193,7 @@ func removeCachedResult(dir string, s *record.Sandbox) error {
 // preempts reports whether this call may kill the lock holder. DEL has priority over "weft-cni
 // apply", whose partial work is recorded and can be undone.
 func (h *handler) preempts(owner journal.LockOwner) bool {
-	if h.req.command != "DEL" {
+	if h.command != "DEL" {
 		return false
 	}
 	b, err := os.ReadFile("/proc/" + strconv.Itoa(owner.PID) + "/cmdline")

@@ -26,7 +26,7 @@ func (t *transaction) runBatch(ctx context.Context, batch []int, step func(i int
 	var wg sync.WaitGroup
 	for n, i := range batch {
 		wg.Go(func() {
-			defer recoverAsError(t.proc, t.req.command, &errs[n])
+			defer recoverAsError(t.proc, t.command, &errs[n])
 			errs[n] = step(i)
 		})
 	}

@@ -64,7 +64,7 @@ func (t *transaction) replaceIPAM(ctx context.Context, call *delegate.Call) erro
 	return err
 }
 
-// inPod calls f with the current sandbox's namespace.
+// inPod calls f with the sandbox's namespace.
 func (h *handler) inPod(f func(*kernel.Netns) error) error {
 	ns, err := h.podNetns()
 	if err != nil {
@@ -96,7 +96,7 @@ func (t *transaction) silence(ctx context.Context, a *plan.Attachment) {
 	if t.wantsReport() {
 		t.mu.Lock() // concurrent attachments share the client
 		defer t.mu.Unlock()
-		_, _ = t.client.Migrating(ctx, protocol.MigrationRequest{Conf: t.req.stdin, Sandbox: t.req.sandbox, Warning: text}) // events are best effort
+		_, _ = t.client.Migrating(ctx, protocol.MigrationRequest{Conf: t.stdin, Sandbox: t.sandbox, Warning: text}) // events are best effort
 	}
 }
 

@@ -52,7 +52,7 @@ func stillSilent(ifNames []string, err error) string {
 }
 
 func (h *handler) migrationRequest() protocol.MigrationRequest {
-	return protocol.MigrationRequest{Conf: h.req.stdin, Sandbox: h.req.sandbox}
+	return protocol.MigrationRequest{Conf: h.stdin, Sandbox: h.sandbox}
 }
 
 func (h *handler) startWaiter(task waiter.Task) error {
@@ -65,7 +65,7 @@ func (h *handler) startWaiter(task waiter.Task) error {
 	if err != nil {
 		return errors.Join(err, os.Remove(file.Name()))
 	}
-	if err := detach(input, unsilenceCommand, h.req.sandbox.Netns, task.IfNames, file); err != nil {
+	if err := detach(input, unsilenceCommand, h.sandbox.Netns, task.IfNames, file); err != nil {
 		return errors.Join(err, os.Remove(file.Name()))
 	}
 	return nil

@@ -28,9 +28,9 @@ func (t *transaction) awaitFilters(ctx context.Context, sandbox plan.Sandbox) er
 // filter or needs the connection to the agent. Call wait before any other step.
 func (t *transaction) startFilters(ctx context.Context, primary *plan.Attachment) (wait func() error, _ error) {
 	if !t.wantsFilters() || facts.IsNAD(primary.Network) || primary.IPAM != nil {
-		return func() error { return nil }, t.awaitFilters(ctx, t.req.sandbox)
+		return func() error { return nil }, t.awaitFilters(ctx, t.sandbox)
 	}
 	done := make(chan error, 1)
-	go func() { done <- t.awaitFilters(ctx, t.req.sandbox) }()
+	go func() { done <- t.awaitFilters(ctx, t.sandbox) }()
 	return sync.OnceValue(func() error { return <-done }), nil
 }

@@ -33,7 +33,7 @@ func (h *handler) guardPrimary(keep *plan.KeepPrimary) (*primaryGuard, error) {
 		h.log.debug("keepPrimaryRoutes: " + err.Error())
 		return nil, nil //nolint:nilerr // a plugin that needs the namespace reports it
 	}
-	primary, err := ns.Primary(h.req.sandbox.IfName)
+	primary, err := ns.Primary(h.sandbox.IfName)
 	if err != nil {
 		return nil, primaryError(err)
 	}

@@ -42,7 +42,7 @@ func (h *handler) checkPrimary() error {
 // cmdStatus reports whether the primary network is ready. An error makes the whole node NotReady,
 // so secondary networks and the agent are not considered.
 func (h *handler) cmdStatus(ctx context.Context) ([]byte, error) {
-	h.req.stdin = primaryOnly(h.req.stdin)
+	h.stdin = primaryOnly(h.stdin)
 	if err := h.configure(); err != nil {
 		return nil, err
 	}

@@ -25,7 +25,7 @@ func (h *handler) importOrDelete(ctx context.Context, rec *journal.Record) (reco
 		return false, nil
 	}
 
-	err = h.begin(rec.Begin, h.req.sandbox.Pod().UID, *body)
+	err = h.begin(rec.Begin, h.sandbox.Pod().UID, *body)
 	if journal.DiskFull(err) {
 		return false, h.undoInMemory(ctx, *body)
 	}
@@ -46,7 +46,7 @@ func (h *handler) delOnFullDisk(ctx context.Context) error {
 // A truncated or missing file may omit the primary network, so in that case it first runs DEL for the configured
 // delegates. rec may be nil.
 func (h *handler) delUnlessCached(ctx context.Context, rec *journal.Record) *record.Body {
-	sb := h.req.sandbox
+	sb := h.sandbox
 	found, err := multuscache.Load(h.conf.CNIDir, sb.ContainerID, sb.IfName)
 	h.logCacheError(err) // still undo the readable part
 
@@ -79,7 +79,7 @@ func (h *handler) undoInMemory(ctx context.Context, body record.Body) error {
 		st.Intents = append(st.Intents, in)
 		return nil
 	}
-	if err := h.begin(keep, h.req.sandbox.Pod().UID, body); err != nil {
+	if err := h.begin(keep, h.sandbox.Pod().UID, body); err != nil {
 		return err
 	}
 	s, err := record.Decode(st, h.boot)
