@@ -119,7 +119,7 @@ func (r *release) chartFiles() (files, error) {
 		{"Chart.yaml", "appVersion", r.version},
 		{"Chart.yaml", "  weftnet.github.io/image-tag", r.image[colon+1:]},
 		{"values.yaml", "  repository", r.image[:colon]},
-		{"values.yaml", "  tag", ""}, // --reuse-values would keep a tag
+		{"values.yaml", "  tag", ""}, // selects the tag in Chart.yaml
 	} {
 		line := regexp.MustCompile(`(?m)^` + edit.key + `: .*`)
 		chart[edit.file] = file{data: line.ReplaceAllLiteral(chart[edit.file].data, fmt.Appendf(nil, "%s: %q", edit.key, edit.value))}

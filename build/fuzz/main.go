@@ -9,7 +9,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"flag"
@@ -185,11 +184,6 @@ func (f *fuzzer) fuzz(ctx context.Context, targets []target) {
 	for _, t := range targets {
 		start := time.Now()
 		output, err := f.run(ctx, t, program, path)
-		// Under load, the testing package can report its own deadline as a failure without a failing
-		// input (golang.org/issue/75804, fixed in Go 1.27). Retry in that case.
-		for try := 0; try < 2 && err != nil && outOfTime(output); try++ {
-			output, err = f.run(ctx, t, program, path)
-		}
 		if err != nil {
 			err = fmt.Errorf("fuzz %s %s: %w\n%s", t.dir, t.name, err, output)
 		}
@@ -202,11 +196,6 @@ func (f *fuzzer) report(err error, line string) {
 	defer f.mu.Unlock()
 	f.errs = append(f.errs, err)
 	fmt.Fprint(f.out, line)
-}
-
-func outOfTime(output []byte) bool {
-	return bytes.Contains(output, []byte("context deadline exceeded")) &&
-		!bytes.Contains(output, []byte("Failing input written"))
 }
 
 // build compiles a package's test binary and also returns its import path.

@@ -28,7 +28,7 @@ func TestCiliumOnANodeWithABridge(t *testing.T) {
 		"the bridge is listed":       {settings: replaces + ", devices: br1", report: onBridge},
 		"kube-proxy runs":            {settings: `kube-proxy-replacement: "false"`, report: onBridge},
 		"another address":            {settings: replaces, report: `"bridges": {"br1": true}, "addresses": {"br1": ["10.0.0.1"], "eth0": ["192.0.2.10"]}`},
-		"an old agent":               {settings: replaces, unknown: true},
+		"the links are unknown":      {settings: replaces, unknown: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			report, err := Cluster(t.Context(), doctortest.ServeObjects(t, node, doctortest.AgentPod("", "", c.report),

@@ -114,7 +114,7 @@ func whyMultusIsNeeded(agent *cluster.Agent) (problem, remedy string) {
 	case len(report.Problems) > 0:
 		return noConflist + report.Problems[0], remedy // the next one only says that Multus' file is first
 	}
-	return noConflist + cmp.Or(problem, "the agent has not reported one; it is starting, or is older than this command"), remedy
+	return noConflist + cmp.Or(problem, "the agent has not reported one; it may still be starting"), remedy
 }
 
 // checkConfName warns if a starting Multus would take Weft's file for the primary network, and sort before it.

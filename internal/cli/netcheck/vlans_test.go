@@ -50,7 +50,7 @@ func TestUnusableVLANIsAWarning(t *testing.T) {
 				"Problem: n2 is at fault: its bridge does not pass the network's VLAN", "Warning: network default/iot: on n2, no uplink of bridge br1 carries VLAN 20",
 			},
 		},
-		"an older agent": {
+		"unknown VLANs": {
 			reports:  [2]string{carrying, ""},
 			size:     1500,
 			problems: 0,
