@@ -106,8 +106,8 @@ func (r *release) chart() ([]byte, error) {
 }
 
 func (r *release) chartFiles() (files, error) {
-	colon := strings.LastIndex(r.image, ":")
-	if colon <= strings.LastIndex(r.image, "/") {
+	repository, tag, found := strings.CutLast(r.image, ":")
+	if !found || strings.Contains(tag, "/") { // a colon before a slash begins the registry's port
 		return nil, fmt.Errorf("image %q has no tag", r.image)
 	}
 	chart := files{}
@@ -117,8 +117,8 @@ func (r *release) chartFiles() (files, error) {
 	for _, edit := range []struct{ file, key, value string }{
 		{"Chart.yaml", "version", r.version},
 		{"Chart.yaml", "appVersion", r.version},
-		{"Chart.yaml", "  weftnet.github.io/image-tag", r.image[colon+1:]},
-		{"values.yaml", "  repository", r.image[:colon]},
+		{"Chart.yaml", "  weftnet.github.io/image-tag", tag},
+		{"values.yaml", "  repository", repository},
 		{"values.yaml", "  tag", ""}, // selects the tag in Chart.yaml
 	} {
 		line := regexp.MustCompile(`(?m)^` + edit.key + `: .*`)

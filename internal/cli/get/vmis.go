@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"uuid"
 
 	v1 "kubevirt.io/api/core/v1"
 
@@ -174,8 +175,7 @@ func LibvirtVMIs(ctx context.Context, dial func(context.Context) (net.Conn, erro
 			return nil, err
 		}
 		s.Err = err
-		m, _ := snapshot.Compute(snapshot.VM{Name: d.Name, UID: fmt.Sprintf("%x-%x-%x-%x-%x", d.UUID[:4], d.UUID[4:6], d.UUID[6:8], d.UUID[8:10], d.UUID[10:])},
-			vmistatus.Input{}, s)
+		m, _ := snapshot.Compute(snapshot.VM{Name: d.Name, UID: uuid.UUID(d.UUID).String()}, vmistatus.Input{}, s)
 		list.VMIs = append(list.VMIs, m)
 	}
 	return list, nil

@@ -126,11 +126,10 @@ func (u *uninstall) undo(ctx context.Context, place nsexec.Place, binary string,
 	sb := attached.Sandbox
 	if sb.ContainerID == "" {
 		// The record is unreadable, but its key is <container ID>-<interface>.
-		i := strings.LastIndexByte(string(attached.Key), '-')
-		if i < 0 {
+		var found bool
+		if sb.ContainerID, sb.IfName, found = strings.CutLast(string(attached.Key), "-"); !found {
 			return attached.Err
 		}
-		sb.ContainerID, sb.IfName = string(attached.Key[:i]), string(attached.Key[i+1:])
 	}
 	_, err := runPlugin(ctx, place, []string{binary, apply.ByAgent}, u.delConf(),
 		"CNI_COMMAND=DEL", "CNI_CONTAINERID="+sb.ContainerID, "CNI_IFNAME="+sb.IfName,
