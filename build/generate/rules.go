@@ -28,8 +28,9 @@ A finding ends with the ID of its rule, such as ´[node-local-ipam]´. A fault m
     weft lint -f manifests --ignore missing-network,node-local-ipam
 
 To suppress a warning for one object, annotate the object or pod template that the finding names. ` +
-	`All commands, the webhook and the events then omit the warning. The annotation cannot suppress a fault, with one exception: ` +
-	`´lint´ and ´doctor´ accept ´missing-network´, because the NAD may be in files that they did not check.
+	`All commands, the webhook and the events then omit the warning. The annotation works for every rule under [Warnings](#warnings). ` +
+	`Three of those can also keep a pod from starting, and suppressing them on the NAD lets it start: ´misplaced-key´, ´unusable-vlan´ and ´disconnects-node´. ` +
+	`Of the [faults](#faults), you can suppress only ´missing-network´, in ´lint´ and ´doctor´, because the NAD may be in files that they did not check.
 
 ´´´yaml
 %s: node-local-ipam,overlapping-ranges
