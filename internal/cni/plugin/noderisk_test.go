@@ -8,7 +8,10 @@ import (
 	"net/netip"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/protocol/apply"
 )
 
 // Scripts that change how the node of a trafficFixture is wired. It starts with its addresses on lan0.
@@ -120,4 +123,15 @@ func TestNetworkThatLeavesTheNodeConnectedIsAttached(t *testing.T) {
 			f.wantNodeOnline()
 		})
 	}
+}
+
+func TestHotPlugDoesNotTakeTheNodesNIC(t *testing.T) {
+	f := newWiredNode(t, "", `"type":"host-device","device":"lan0"`)
+	f.ok("ADD")
+	f.agent.Ask("net")
+
+	answer := f.finish(f.applyCommand(apply.Plug))
+
+	assert.Contains(t, answer.stdout, "would move lan0 into the pod")
+	f.wantNodeOnline()
 }
