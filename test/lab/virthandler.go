@@ -33,6 +33,7 @@ mount -t tmpfs -o mode=755 tmpfs /run/dev
 mkdir /run/dev/net /run/dev/pts /run/dev/shm
 cp -a /dev/null /dev/zero /dev/full /dev/random /dev/urandom /dev/tty /dev/kmsg /dev/fd /run/dev
 mknod -m 666 /run/dev/net/tun c 10 200
+ln -s /proc/self/fd/0 /run/dev/stdin # for nft
 mount --bind /run/dev /dev
 mount -t tmpfs tmpfs /sys/kernel/mm/ksm || test ! -e /sys/kernel/mm/ksm
 `
