@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"testing"
 	"time"
-
-	"github.com/weftnet/weft/test/manual"
 )
 
 // A pod stands for the guest. The limit is on the node's end of the veth, which a guest's packets pass too.
@@ -17,8 +15,9 @@ func TestVMBandwidthLimit(t *testing.T) {
 	r := newRig(t)
 	r.shell("ip link add br1 up type bridge")
 	t.Cleanup(func() { r.shell("ip link del br1") })
-	_, err := r.cp.Kubectl(t.Context(), manual.Code(t, "guides/kubevirt.md", "name: limited"), "apply", "--namespace="+r.ns, "--filename=-")
-	succeeds(t, err)
+	r.nad("limited", fmt.Sprintf(`{"cniVersion": "1.0.0", "plugins": [{"type": "bridge", "bridge": "br1"},
+		{"type": "bandwidth", "ingressRate": %[1]d, "ingressBurst": %[2]d, "egressRate": %[1]d, "egressBurst": %[2]d}]}`,
+		limit*1_000_000, burst*1_000_000))
 	r.nad("open", `{"cniVersion": "1.0.0", "type": "bridge", "bridge": "br1"}`)
 
 	r.create("guest", "limited", withNetAdmin)
