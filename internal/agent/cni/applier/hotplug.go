@@ -41,6 +41,14 @@ func (a *Applier) Wake() {
 	a.wakeWaiters.Raise()
 }
 
+// Edited signals, in addition to Wake, that a pod's networks annotation has changed. Hot-plug then starts at once,
+// unless another edit has just preceded this one. It does not block.
+func (a *Applier) Edited() {
+	if !a.opts.DisableHotPlug { // a warning can wait until the changes have settled
+		a.edited.Raise()
+	}
+}
+
 // HotPlugCounts returns the number of hot-plug attempts by outcome.
 func (a *Applier) HotPlugCounts() map[string]uint64 {
 	a.mu.Lock()
@@ -51,7 +59,7 @@ func (a *Applier) HotPlugCounts() map[string]uint64 {
 // RunHotPlug applies annotation changes to running pods until ctx is canceled. With
 // Options.DisableHotPlug it only reports them.
 func (a *Applier) RunHotPlug(ctx context.Context) error {
-	return a.loop(ctx, a.wake, func(ctx context.Context) {
+	return a.loop(ctx, a.wake, a.edited, func(ctx context.Context) {
 		a.reconcileUnattached(ctx)
 		a.reconcilePods(ctx)
 	})

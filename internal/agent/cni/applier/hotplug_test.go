@@ -247,6 +247,52 @@ func TestChangesSettle(t *testing.T) {
 	})
 }
 
+func TestOnlyTheFirstEditOfABurstIsAppliedAtOnce(t *testing.T) {
+	for name, c := range map[string]struct {
+		interval time.Duration
+		want     []string
+	}{
+		"single edits": {time.Second, []string{"plug 1s", "plug 2s", "plug 3s"}},
+		"a burst":      {300 * time.Millisecond, []string{"plug 300ms", "plug 1.4s"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newRunner("neta")
+				r.answer = func() (apply.Response, error) {
+					r.has("ns/"+r.annotation, "")
+					return apply.Response{Outcome: apply.Done}, nil
+				}
+				idle := func(*applier.Applier) {}
+
+				r.follow(t, c.interval, r.edit("netb"), r.edit("netc"), r.edit("netd"), idle, idle)
+
+				r.want(t, c.want, nil)
+			})
+		})
+	}
+}
+
+func TestEditThatIsSoonRevertedGetsNoWarning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRunner("neta")
+		r.disabled = true
+		idle := func(*applier.Applier) {}
+
+		r.follow(t, 300*time.Millisecond, r.edit("netb"), r.edit("neta"), idle, idle)
+
+		r.want(t, nil, nil)
+	})
+}
+
+// edit returns a step that changes the annotation, with the agent's signals.
+func (r *runner) edit(networks string) func(*applier.Applier) {
+	return func(a *applier.Applier) {
+		r.ask(networks)
+		a.Wake()
+		a.Edited()
+	}
+}
+
 // A constant stream of changes cannot postpone hot-plug indefinitely.
 func TestChangesThatNeverEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -25,7 +25,7 @@ const ReasonVMCutOff = "VMCutOff"
 // them, because they are in its cgroup. dir is the directory of the agent's socket.
 func (a *Applier) RunWaiters(ctx context.Context, dir string) error {
 	retries := map[string]*backoff{} // by file
-	return a.loop(ctx, a.wakeWaiters, func(ctx context.Context) {
+	return a.loop(ctx, a.wakeWaiters, nil, func(ctx context.Context) {
 		killed, err := waiter.Killed(dir)
 		if err != nil {
 			a.log.Warn("cannot check the processes that wait for migrating VMs", "error", err)
