@@ -19,10 +19,10 @@ type Repicks struct {
 	taken Set
 }
 
-// Again notes the conflicts of an attempt, and reports whether another attempt may cure them.
-func (r *Repicks) Again(conflicts []Conflict) bool {
+// Again notes the conflicts of an attempt that has just ended, and reports whether another attempt may cure them.
+func (r *Repicks) Again(now time.Time, conflicts []Conflict) bool {
 	if r.end.IsZero() {
-		r.end = time.Now().Add(pickAgainTime)
+		r.end = now.Add(pickAgainTime)
 	}
 
 	var taken []Interval
@@ -33,7 +33,7 @@ func (r *Repicks) Again(conflicts []Conflict) bool {
 		}
 	}
 	r.taken = NewSet(slices.Concat(r.taken, taken)...)
-	return len(taken) > 0 && time.Now().Before(r.end)
+	return len(taken) > 0 && now.Before(r.end)
 }
 
 // Taken returns the addresses of all conflicts so far.

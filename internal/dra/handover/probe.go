@@ -10,6 +10,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/dra/device"
@@ -34,7 +35,7 @@ func (h *Handover) Attach(ctx context.Context, s Sandbox) ([]AttachedLink, error
 	for {
 		given, err := h.attach(ctx, s)
 		taken, isTaken := errors.AsType[takenError](err)
-		if !isTaken || h.claims == nil || !repicks.Again(taken.conflicts) {
+		if !isTaken || h.claims == nil || !repicks.Again(time.Now(), taken.conflicts) {
 			return given, err
 		}
 
