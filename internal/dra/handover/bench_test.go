@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"os"
 	"slices"
 	"sync"
@@ -25,6 +26,7 @@ import (
 	"github.com/weftnet/weft/internal/dra/provider/dummy"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+	"github.com/weftnet/weft/internal/ipam"
 )
 
 // dead is an API server that takes requests and never answers.
@@ -147,6 +149,34 @@ func BenchmarkAttachWhilePreparesHang(b *testing.B) {
 	r := newReal(b, benchLinks)
 	r.hangPrepares(b)
 	benchAttach(b, r)
+}
+
+// BenchmarkAttachWithCheck hands over a link whose address Weft has picked, and in turn the same link without the check
+// for other hosts. ms/check is the difference of their medians. The target is at most 25, of which 20 are the wait.
+func BenchmarkAttachWithCheck(b *testing.B) {
+	r := newReal(b, 1)
+	check(b, r.peers.SetUp("peer1", true))
+	path := kerneltest.RemovableNetns(b)
+	address := netip.MustParsePrefix("192.0.2.7/24")
+	handOver := func(picked ipam.Picks) time.Duration {
+		row := r.rows[0]
+		row.Addrs = []netip.Prefix{address}
+		row.Picked = picked
+		r.store.Put(row)
+
+		took := attach(b, r, path)
+		check(b, r.h.Detach(b.Context(), "s1"))
+		return took
+	}
+
+	var checked, unchecked []time.Duration
+	for b.Loop() {
+		checked = append(checked, handOver(ipam.Picks{address.Addr(): nil}))
+		unchecked = append(unchecked, handOver(nil))
+	}
+
+	b.ReportMetric(median(checked).Seconds()*1000, "ms/attach")
+	b.ReportMetric((median(checked)-median(unchecked)).Seconds()*1000, "ms/check")
 }
 
 // pairs is the minimum sample size, so that the median is stable on a busy host.

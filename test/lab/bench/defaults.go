@@ -6,16 +6,18 @@ package main
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/weftnet/weft/test/lab"
 )
 
-// defaultLoad is a number of pods whose macvlan networks have cluster-wide IPAM with its default settings.
+// defaultLoad is a number of pods whose networks have cluster-wide IPAM with its default settings.
 type defaultLoad struct {
 	name           string
 	pods, networks int
 	dualStack      bool // with an IPv6 gateway, for which macvlan awaits duplicate address detection
+	bridged        bool // with the bridge plugin in place of macvlan
 	runs           int
 	target         float64 // for the ratio of ADD
 }
@@ -28,6 +30,44 @@ func (l defaultLoad) ipam(load, i int) string {
 		return ipv4
 	}
 	return fmt.Sprintf(`"ipRanges":[{%s},{"range":"fd00:%d:%d::/64"}],"gateway":"fd00:%[2]d:%[3]d::1"`, ipv4, 110+load, 1+i)
+}
+
+// addNetworks creates the NADs of a load with the given index, and returns their names by IPAM plugin.
+func (l defaultLoad) addNetworks(ctx context.Context, c *cluster, load int) (map[string][]string, error) {
+	networks := map[string][]string{}
+	for _, plugin := range []string{ipamType(weft), ipamType(whereabouts)} {
+		for i := range l.networks {
+			name := fmt.Sprintf("%s-%d-%d", plugin, load, i)
+			ipam := fmt.Sprintf(`{"type":%q,%s}`, plugin, l.ipam(load, i))
+			config := macvlanWith(name, ipam)
+			if l.bridged {
+				config = fmt.Sprintf(`{"cniVersion":"1.0.0","name":%q,"type":"bridge","bridge":%q,"ipam":%s}`, name, lanBridge, ipam)
+			}
+
+			if err := c.addNetwork(ctx, name, config); err != nil {
+				return nil, err
+			}
+			networks[plugin] = append(networks[plugin], name)
+		}
+	}
+	return networks, nil
+}
+
+// lanBridge is each node's bridge for secondary networks.
+const lanBridge = "br1"
+
+// addBridge creates lanBridge with an uplink.
+func (n *node) addBridge(ctx context.Context) error {
+	for _, command := range []string{
+		"link add " + lanBridge + " up type bridge",
+		"link add uplink up master " + lanBridge + " type veth peer name uplink-peer",
+		"link set uplink-peer up",
+	} {
+		if _, err := n.Exec(ctx, strings.Fields("ip "+command)...); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // defaults measures what a user of the README's example gets: weft-ipam with its check for other hosts, beside thick
@@ -45,11 +85,17 @@ func (b *bench) defaults(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		for _, n := range nodes {
+			if err := n.addBridge(ctx); err != nil {
+				return err
+			}
+		}
 
 		for i, load := range []defaultLoad{
 			{name: "1 pod, 1 network", pods: 1, networks: 1, runs: b.runs, target: 0.55},
 			{name: "1 pod, 8 networks", pods: 1, networks: 8, runs: max(b.runs/3, 1), target: 0.45},
 			{name: "1 pod, 1 dual-stack network", pods: 1, networks: 1, dualStack: true, runs: max(b.runs/5, 1), target: 0.12},
+			{name: "1 pod, 1 bridge network", pods: 1, networks: 1, bridged: true, runs: max(b.runs/3, 1), target: 0.55},
 			{name: fmt.Sprintf("%d pods at once, 2 networks", b.width), pods: b.width, networks: 2, runs: b.rounds, target: 0.5},
 		} {
 			if err := b.measureDefaults(ctx, nodes, i, load); err != nil {
@@ -62,15 +108,9 @@ func (b *bench) defaults(ctx context.Context) error {
 
 // measureDefaults adds the rows of a load, which has the given index.
 func (b *bench) measureDefaults(ctx context.Context, nodes []*node, index int, load defaultLoad) error {
-	networks := map[string][]string{} // by IPAM plugin
-	for _, plugin := range []string{ipamType(weft), ipamType(whereabouts)} {
-		for i := range load.networks {
-			name := fmt.Sprintf("%s-%d-%d", plugin, index, i)
-			if err := nodes[0].cluster.addNetwork(ctx, name, macvlanWith(name, fmt.Sprintf(`{"type":%q,%s}`, plugin, load.ipam(index, i)))); err != nil {
-				return err
-			}
-			networks[plugin] = append(networks[plugin], name)
-		}
+	networks, err := load.addNetworks(ctx, nodes[0].cluster, index)
+	if err != nil {
+		return err
 	}
 
 	s, err := interleave(nodes, min(b.warmup, 1), load.runs, func(n *node) (cycles, error) {

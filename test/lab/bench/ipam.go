@@ -184,3 +184,13 @@ func (b *bench) rate(ctx context.Context, n *node, attach func(context.Context, 
 	done := float64(len(t.calls))
 	return done / min(t.batches[0], b.window).Seconds(), float64(count.ipam) / done, errors.Join(err, n.verify(ctx, n.attached, 1))
 }
+
+// clusterWideIPAM measures it with links, in a hot-plug, and alone. Each has a new cluster.
+func (b *bench) clusterWideIPAM(ctx context.Context) error {
+	for _, measure := range []func(context.Context) error{b.defaults, b.hotPlug, b.allocation} {
+		if err := measure(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}

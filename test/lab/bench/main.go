@@ -45,12 +45,11 @@ type part struct {
 func parts() []part {
 	return []part{
 		{"pods", (*bench).runningPods},
-		{"defaults", (*bench).defaults},
 		{"single", (*bench).single},
 		{"burst", (*bench).burst},
 		{"large", (*bench).largeNodes},
 		{"nads", (*bench).manyNADs},
-		{"ipam", (*bench).allocation},
+		{"ipam", (*bench).clusterWideIPAM},
 		{"leases", (*bench).manyLeases},
 		{"allocators", (*bench).manyAllocators},
 		{"micro", (*bench).packages},
