@@ -27,7 +27,7 @@ func TestDrawnIPv6AddressIsUsableAtOnce(t *testing.T) {
 					agent.Network("lan", fmt.Sprintf(`{"cniVersion":"1.0.0","name":"lan",%s,"master":%q,"ipam":{"type":"weft-ipam",
 						"ipRanges":[{"range":"10.78.0.%d-10.78.0.%[3]d/24"},{"range":"fd78::/64"%s}]}}`, plugin, c.pf(i), 10+i, gateway))
 					agent.Ask("lan")
-					p := pod{name: "pod-a", sandbox: fmt.Sprint("sandbox-", i), netns: kerneltest.RemovableNetns(t)}
+					p := pod{name: "pod-a", uid: "uid-1", sandbox: fmt.Sprint("sandbox-", i), netns: kerneltest.RemovableNetns(t)}
 					pods = append(pods, p)
 					slowDetection(t, p)
 

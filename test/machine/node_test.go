@@ -5,6 +5,7 @@ package machine_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -48,6 +49,7 @@ type node struct {
 // pod is one sandbox of a pod.
 type pod struct {
 	name, sandbox, netns string
+	uid                  string // by default "uid-" and the name
 }
 
 // newNode creates or reopens a node in dir. Its primary network uses ptp, which leaves no link on the
@@ -165,7 +167,7 @@ func (n *node) command(ctx context.Context, verb string, p pod, valid ...pod) *e
 	} else {
 		cmd.Env = append(cmd.Env, "CNI_CONTAINERID="+p.sandbox, "CNI_IFNAME=eth0", "CNI_NETNS="+p.netns,
 			"CNI_ARGS=IgnoreUnknown=1;K8S_POD_NAMESPACE=default;K8S_POD_NAME="+p.name+
-				";K8S_POD_INFRA_CONTAINER_ID="+p.sandbox+";K8S_POD_UID=uid-"+p.name)
+				";K8S_POD_INFRA_CONTAINER_ID="+p.sandbox+";K8S_POD_UID="+cmp.Or(p.uid, "uid-"+p.name))
 	}
 	stdin, err := json.Marshal(conf)
 	must(n.t, err)
