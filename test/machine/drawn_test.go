@@ -32,7 +32,7 @@ func TestDrawnIPv6AddressIsUsableAtOnce(t *testing.T) {
 					slowDetection(t, p)
 
 					n.ok("ADD", p)
-					t.Cleanup(func() { n.ok("DEL", p) })
+					defer n.ok("DEL", p)
 
 					assert.Contains(t, ip(t, p, "-6 address show dev net1 -tentative"), "inet6 fd78::")
 				}
