@@ -20,13 +20,20 @@ func wantDue(t *testing.T, w *Sweep, now time.Time, limit int, want ...Key) {
 	}
 }
 
+func wantTaken(t *testing.T, w *Sweep, key Key, now time.Time, want bool) {
+	t.Helper()
+	if due, err := w.Take(key, now); due != want || err != nil {
+		t.Errorf("Take(%s) = %t, %v, want %t", key, due, err, want)
+	}
+}
+
 func TestSweep(t *testing.T) {
 	state := filepath.Join(t.TempDir(), "state")
 	w := OpenSweep(state)
 	now := time.Now
 	wantDue(t, w, now(), 9)
 	must(t, w.Done("a"))
-	must(t, w.Retry("a"))
+	wantTaken(t, w, "a", now(), false)
 	if _, err := os.Stat(state); !os.IsNotExist(err) {
 		t.Errorf("checking for work created the state directory: %v", err)
 	}
@@ -42,13 +49,16 @@ func TestSweep(t *testing.T) {
 	must(t, w.Done("a"))
 	wantDue(t, w, now(), 9, "c", "b")
 
-	// The backoff doubles, and Mark does not reset it.
+	// The backoff doubles. Mark does not reset it, and a second process that has listed the key does not double it again.
+	at := now()
 	for _, rest := range []time.Duration{10, 20, 40, 80, 160, 320, 640, 1280, 2560, 3600, 3600} {
 		rest *= time.Second
-		must(t, w.Retry("c"))
+		wantTaken(t, w, "c", at, true)
+		wantTaken(t, w, "c", at, false)
 		must(t, w.Mark("c"))
-		wantDue(t, w, now().Add(rest-2*time.Second), 9, "b")
-		wantDue(t, w, now().Add(rest+time.Second), 9, "b", "c")
+		wantDue(t, w, at.Add(rest-2*time.Second), 9, "b")
+		at = at.Add(rest + time.Second)
+		wantDue(t, w, at, 9, "b", "c")
 	}
 	// A clock that was wrong does not hide work for ever.
 	ahead := now().Add(300 * time.Hour)
@@ -56,7 +66,8 @@ func TestSweep(t *testing.T) {
 	wantDue(t, w, now(), 9, "b", "c")
 
 	for _, bad := range []Key{"", "..", "a/b"} {
-		if w.Mark(bad) == nil || w.Done(bad) == nil || w.Retry(bad) == nil {
+		_, errTake := w.Take(bad, now())
+		if w.Mark(bad) == nil || w.Done(bad) == nil || errTake == nil {
 			t.Errorf("invalid key %q was accepted", bad)
 		}
 	}
