@@ -50,6 +50,8 @@ type node struct {
 
 func (n *node) Synced() <-chan struct{} { return n.synced }
 
+func (n *node) Flush(context.Context) {}
+
 func (n *node) Sandboxes() []*recordwatch.Sandbox {
 	n.mu.Lock()
 	defer n.mu.Unlock()

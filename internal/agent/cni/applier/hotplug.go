@@ -141,6 +141,7 @@ func (a *Applier) plug(ctx context.Context, s *recordwatch.Sandbox, p *plugState
 	if ctx.Err() != nil {
 		return // the next agent retries
 	}
+	a.opts.Records.Flush(ctx) // so that network-status follows at once
 
 	outcome, reason := string(res.Outcome), res.Reason
 	switch {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stretchr/testify/assert"
 
 	"github.com/weftnet/weft/internal/agent/cni/applier"
 	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
@@ -35,6 +36,7 @@ type runner struct {
 	ends       bool // the pod has ended, or is about to
 	answer     func() (apply.Response, error)
 	requests   []string // task and time
+	flushed    []string // the requests before the last Flush
 	events     []string // reason and message
 }
 
@@ -64,6 +66,12 @@ func (r *runner) Synced() <-chan struct{} {
 	c := make(chan struct{})
 	close(c)
 	return c
+}
+
+func (r *runner) Flush(context.Context) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.flushed = slices.Clone(r.requests)
 }
 
 func (r *runner) Sandboxes() []*recordwatch.Sandbox {
@@ -270,6 +278,16 @@ func TestOnlyTheFirstEditOfABurstIsAppliedAtOnce(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRecordsAreReadRightAfterAHotPlug(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRunner("netb")
+
+		r.follow(t, time.Millisecond)
+
+		assert.Equal(t, []string{"plug 0s"}, r.flushed)
+	})
 }
 
 func TestEditThatIsSoonRevertedGetsNoWarning(t *testing.T) {
