@@ -97,13 +97,18 @@ func TestCleanupInAGracefulNodeShutdown(t *testing.T) {
 		p.Spec.Containers[0].Command = []string{"sleep", "86400"} // process 1 ignores SIGTERM
 	})
 	r.running("slow")
-	r.shell(`ln "$(ls -t /var/log/pods/kube-system_weft-agent*/agent/*.log | head -n1)" /var/log/agent.log`) // the kubelet deletes the original
+	// The kubelet deletes the agent's log in the shutdown.
+	logPath := strings.TrimSpace(r.shell("ls -t /var/log/pods/kube-system_weft-agent*/agent/*.log | head -n1"))
+	logFile, err := os.Open(fmt.Sprintf("/proc/%d/root%s", r.node.PID(), logPath))
+	require.NoError(t, err)
+	defer logFile.Close()
 
 	logind.shutDown(t)
 
 	assert.Empty(t, r.kubectl("get", "addressleases", "--output=name"), "leases of the node that is off")
-	log := r.shell("cat /var/log/agent.log")
-	_, afterStop, _ := strings.Cut(log, "stopping agent")
+	log, err := io.ReadAll(logFile)
+	require.NoError(t, err)
+	_, afterStop, _ := strings.Cut(string(log), "stopping agent")
 	assert.Contains(t, afterStop, "released an address", "the release must follow the agent's SIGTERM, or the scenario shows nothing")
 	t.Log("stopping agent" + afterStop)
 }

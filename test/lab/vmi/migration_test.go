@@ -136,7 +136,10 @@ func startBridgedNodes(t *testing.T, kubeVirt *lab.KubeVirt) bridgedNodes {
 	machine, err := lab.Cluster(t).StartMixedBareMachine(t.Context(), []string{"nft_ct", "nf_conntrack_bridge", "nft_meta_bridge"},
 		kubeVirt.Programs.Path("binding"), kubeVirt.Programs.Path("virt-chroot"), nft)
 	check(t, err)
-	_, err = machine.Script(t.Context(), "echo qemu:x:107:107::/:/bin/false >>/etc/passwd; ln -sf /proc/self/fd/0 /dev/stdin") // nft reads that
+	_, err = machine.Script(t.Context(), `
+		echo qemu:x:107:107::/:/bin/false >>/etc/passwd
+		ln -sf /proc/self/fd/0 /dev/stdin # nft reads that
+		ln -s /lab/bin/nft /usr/bin/nft # a hot-plug searches only the standard directories`)
 	check(t, err)
 	b := bridgedNodes{machine: machine}
 	for range 2 {
