@@ -168,3 +168,12 @@ func TestVMStartsWithAWarningIfTheClusterIsSecret(t *testing.T) {
 	require.Len(t, res.Plan.Warnings, 1)
 	assert.Contains(t, res.Plan.Warnings[0].Text, "will change at every start")
 }
+
+// BenchmarkGuestMAC times what a VM's ADD spends on each NIC without macAddress.
+func BenchmarkGuestMAC(b *testing.B) {
+	for b.Loop() {
+		mac, err := guestMAC(exampleCluster, "default", "fedora", dataLink)
+		require.NoError(b, err)
+		require.Equal(b, exampleMAC, mac)
+	}
+}

@@ -15,6 +15,8 @@ import (
 	"github.com/weftnet/weft/internal/host/filter"
 )
 
+const siblingMAC = "02:00:00:00:00:99"
+
 func TestFilterJudgesPacketsOnAnotherLink(t *testing.T) {
 	f := newFiltered(t)
 	f.addSibling("net2")
@@ -66,7 +68,6 @@ func (f *filtered) addSibling(name string) {
 
 // checkDetours has the peer send everything to the sibling, as after an ARP reply from that link.
 func (f *filtered) checkDetours(sibling filter.PodLink) {
-	const siblingMAC = "02:00:00:00:00:99"
 	f.ip(f.guest, "link set "+sibling.Name+" address "+siblingMAC+" up", "address add 10.0.1.2/24 dev "+sibling.Name,
 		"neighbour replace fd00::1 dev net1 lladdr "+otherMAC) // the peer would advertise itself to the wrong link
 	f.ip(f.other, "address add 10.0.1.1/24 dev net1")

@@ -346,30 +346,3 @@ func TestRemovalLeavesTheTableOfAnotherEnforcer(t *testing.T) {
 		t.Errorf("got %q and %v, want only the other enforcer's table", tables, err)
 	}
 }
-
-// BenchmarkFilteredPacket times one UDP packet from a peer into the pod. The last rule allows it.
-func BenchmarkFilteredPacket(b *testing.B) {
-	for _, c := range []struct{ rules, peers int }{{0, 0}, {1, 1}, {10, 1}, {100, 1}, {1, 10000}} {
-		b.Run(fmt.Sprintf("rules=%d/peers=%d", c.rules, c.peers), func(b *testing.B) {
-			f := newFiltered(b)
-			var ingress []filter.Allow
-			for n := range uint16(c.rules) {
-				port := 79 + uint16(c.rules) - n
-				ingress = append(ingress, allow(unix.IPPROTO_UDP, port, port, append(scattered(c.peers-1), "10.0.0.1")...)...)
-			}
-			if c.rules > 0 {
-				f.set(ingress, nil)
-			}
-			ends := f.udp("10.0.0.1:1000", "10.0.0.2:80")
-			packet := make([]byte, 64)
-			f.passes("the first packet", ends[0], ends[1])
-			ends[1].SetReadDeadline(time.Now().Add(time.Minute))
-			for b.Loop() {
-				_, errWrite := ends[0].Write(packet)
-				if _, err := ends[1].Read(packet); errWrite != nil || err != nil {
-					b.Fatal(errWrite, err)
-				}
-			}
-		})
-	}
-}
