@@ -131,17 +131,19 @@ func (b *bench) burst(ctx context.Context) error {
 			return err
 		}
 
-		// Sampling takes CPU time, so memory is measured in the warm-up run.
-		total := newRow(work+": total peak RSS", "MiB").charted()
-		for _, n := range nodes {
+		// Sampling takes CPU time, so memory is measured in rounds of its own, which are also the warm-up.
+		peaks := rounds{}
+		_, err = interleave(nodes, 0, b.rounds, func(n *node) (cycles, error) {
 			peak := n.sampleRSS(ctx)
-			_, err := cycle(n)
-			total.Values[n.column] = peak()
-			if err != nil {
-				return fmt.Errorf("%s: %w", n.column, err)
-			}
+			times, err := cycle(n)
+			peaks[n.column] = append(peaks[n.column], peak())
 			n.retries.Store(0)
+			return times, err
+		})
+		if err != nil {
+			return err
 		}
+		total := newRow(work+": total peak RSS", "MiB").withRounds(peaks).charted()
 
 		s, err := interleave(nodes, 0, b.bursts, cycle)
 		if err != nil {

@@ -17,6 +17,9 @@ import (
 // quietTime precedes each edit, so that the agent does not take it for part of a burst.
 const quietTime = time.Second
 
+// plugLimit is the target in milliseconds. An agent that waited for its changes to settle would take twice as long.
+const plugLimit = 250
+
 // hotPlug measures the time from an edit of a running pod's annotation until its network-status has followed.
 func (b *bench) hotPlug(ctx context.Context) error {
 	const config = "{cni: {hotPlug: true}, ipam: {enabled: true}}"
@@ -41,8 +44,8 @@ func (b *bench) hotPlug(ctx context.Context) error {
 		}
 
 		const work = "1 running pod, 1 network, cluster-wide IPAM: "
-		b.add(newRow(work+"hot-plug", "ms").withRounds(s.rounds(func(c cycles) []time.Duration { return c.add.batches })),
-			newRow(work+"hot-unplug", "ms").withRounds(s.rounds(func(c cycles) []time.Duration { return c.del.batches })))
+		b.add(newRow(work+"hot-plug", "ms").withRounds(s.rounds(func(c cycles) []time.Duration { return c.add.batches })).limit(plugLimit),
+			newRow(work+"hot-unplug", "ms").withRounds(s.rounds(func(c cycles) []time.Duration { return c.del.batches })).limit(plugLimit))
 		return nil
 	})
 }

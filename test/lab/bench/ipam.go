@@ -99,7 +99,7 @@ func (b *bench) allocation(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		b.add(s.row("1 address, no link: ADD", cycles.medianAdd).ratioLimit(1).charted(),
+		b.add(s.row("1 address, no link: ADD", cycles.medianAdd).ratioLimit(1),
 			weftRow("1 address, no link: ADD, ratio to the baseline", "", s[weft].medianAdd()/s[static].medianAdd()).limit(1.1),
 			s.row("1 address, no link: DEL", cycles.medianDel))
 

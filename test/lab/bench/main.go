@@ -44,12 +44,12 @@ type part struct {
 
 func parts() []part {
 	return []part{
+		{"ipam", (*bench).clusterWideIPAM},
 		{"pods", (*bench).runningPods},
 		{"single", (*bench).single},
 		{"burst", (*bench).burst},
 		{"large", (*bench).largeNodes},
 		{"nads", (*bench).manyNADs},
-		{"ipam", (*bench).clusterWideIPAM},
 		{"leases", (*bench).manyLeases},
 		{"allocators", (*bench).manyAllocators},
 		{"micro", (*bench).packages},
@@ -83,7 +83,7 @@ func parseFlags(args []string) (o options, err error) {
 	f.IntVar(&o.bursts, "bursts", 11, "measured `runs` with many pods at once")
 	f.IntVar(&o.width, "width", 50, "`number` of concurrent ADDs or DELs")
 	f.IntVar(&o.pods, "pods", 100, "`number` of pods to start with a kubelet; 30% as many with 8 networks")
-	f.IntVar(&o.rounds, "rounds", 5, "`runs` per contender with those pods, and with many ADDs at once that use cluster-wide IPAM")
+	f.IntVar(&o.rounds, "rounds", 5, "`runs` per contender with those pods, with many ADDs at once that use cluster-wide IPAM, and for the total RSS")
 	f.IntVar(&o.nads, "nads", 10000, "`number` of NADs in the large cluster")
 	f.IntVar(&o.addresses, "addresses", 300, "maximum `number` of ADDs for an allocation rate")
 	f.DurationVar(&o.window, "window", 15*time.Second, "maximum `time` for an allocation rate")
