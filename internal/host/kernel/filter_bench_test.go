@@ -16,6 +16,9 @@ import (
 	"github.com/weftnet/weft/internal/host/filter"
 )
 
+// freeingRules is a pause before a measurement, in which the kernel frees old rules.
+const freeingRules = 50 * time.Millisecond
+
 // flow returns a function that sends one UDP packet into the pod, and receives it.
 func (f *filtered) flow(from, to string) (send func()) {
 	ends := f.udp(from, to)
@@ -53,6 +56,45 @@ func BenchmarkFilteredPacket(b *testing.B) {
 	}
 }
 
+func (f *filtered) closeDetourOnPrimary() {
+	f.link.CloseDetours([]filter.PodLink{
+		{Name: "eth0", Ungoverned: true},
+		{Name: "net1", Addresses: []netip.Addr{netip.MustParseAddr("10.0.0.2"), netip.MustParseAddr("fd00::2")}},
+	})
+}
+
+func median(all []time.Duration) time.Duration { return slices.Sorted(slices.Values(all))[len(all)/2] }
+
+// BenchmarkSecondFilterWrite times the write that follows once a new link's addresses are known, beside the first.
+func BenchmarkSecondFilterWrite(b *testing.B) {
+	for _, peers := range []int{10, 1000} {
+		b.Run(fmt.Sprint("peers=", peers), func(b *testing.B) {
+			f := newFiltered(b)
+			f.link.Sides[filter.Ingress] = filter.Side{Isolated: true, Allow: allow(unix.IPPROTO_UDP, 80, 80, scattered(peers)...)}
+			unaddressed := f.link
+			f.closeDetourOnPrimary()
+			timed := func(write func([]filter.Link) (uint32, error), links ...filter.Link) time.Duration {
+				time.Sleep(freeingRules)
+				start := time.Now()
+				_, err := write(links)
+				f.must(err)
+				return time.Since(start)
+			}
+
+			var first, second []time.Duration
+			for b.Loop() {
+				first = append(first, timed(f.pod.SetFilters, unaddressed))
+				second = append(second, timed(f.pod.AddDetours, f.link))
+				f.must(f.pod.RemoveFilters())
+			}
+
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(median(first).Seconds()*1000, "ms-first")
+			b.ReportMetric(median(second).Seconds()*1000, "ms-second")
+		})
+	}
+}
+
 // BenchmarkPrimaryPacket times a UDP packet for the primary address of a pod whose dual-stack secondary link has a
 // filter. Each round sends packets without any filter, with one that ignores eth0, and with the whole filter.
 func BenchmarkPrimaryPacket(b *testing.B) {
@@ -66,10 +108,7 @@ func BenchmarkPrimaryPacket(b *testing.B) {
 
 	f.link.Sides[filter.Ingress].Isolated = true
 	ignoring := f.link
-	f.link.CloseDetours([]filter.PodLink{
-		{Name: "eth0", Ungoverned: true},
-		{Name: "net1", Addresses: []netip.Addr{netip.MustParseAddr("10.0.0.2"), netip.MustParseAddr("fd00::2")}},
-	})
+	f.closeDetourOnPrimary()
 	states := []struct {
 		unit  string
 		links []filter.Link
@@ -84,7 +123,7 @@ func BenchmarkPrimaryPacket(b *testing.B) {
 		for i, s := range states {
 			_, err := f.pod.SetFilters(s.links)
 			f.must(err)
-			time.Sleep(50 * time.Millisecond) // lets the kernel free the old rules
+			time.Sleep(freeingRules)
 
 			start := time.Now()
 			for range packets {
@@ -96,7 +135,6 @@ func BenchmarkPrimaryPacket(b *testing.B) {
 
 	b.ReportMetric(0, "ns/op")
 	for _, s := range states {
-		slices.Sort(s.took)
-		b.ReportMetric(float64(s.took[len(s.took)/2]), s.unit)
+		b.ReportMetric(float64(median(s.took)), s.unit)
 	}
 }

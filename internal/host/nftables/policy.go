@@ -31,13 +31,8 @@ func (t Tables) SetFilters(links []filter.Link) (generation uint32, err error) {
 	// After a deletion, closing waits for the kernel to free the old rules. The new ones are already in force.
 	// https://git.kernel.org/netdev/net/c/2c9f0293280e
 	defer func() { go s.close() }()
-	var bridged []filter.Link
-	for _, l := range links {
-		if l.Bridged != "" {
-			bridged = append(bridged, filter.Link{Name: l.Bridged, Sides: l.Sides, Detours: l.Detours})
-		}
-	}
-	batch, err := filterBatch(s, map[uint8][]filter.Link{unix.NFPROTO_INET: links, unix.NFPROTO_BRIDGE: bridged})
+	families := byTableFamily(links)
+	batch, err := filterBatch(s, families)
 	if err == nil && len(batch) > 0 {
 		err = s.commit(batch)
 	}
@@ -46,10 +41,21 @@ func (t Tables) SetFilters(links []filter.Link) (generation uint32, err error) {
 		return s.generation()
 	case err != unix.ENOENT && err != unix.EOPNOTSUPP && err != unix.EPROTO: //nolint:errorlint // the kernel's own answer
 		return 0, fmt.Errorf("write nftables table %s: %w", filterTable, err)
-	case len(bridged) > 0:
+	case len(families[unix.NFPROTO_BRIDGE]) > 0:
 		return 0, fmt.Errorf("write nftables table %s: %v; a VM needs the kernel modules nf_conntrack_bridge, nft_meta_bridge and nft_ct", filterTable, err) //nolint:errorlint // ENOENT must not read as a missing namespace
 	}
 	return 0, fmt.Errorf("write nftables table %s: %v; the kernel needs the modules nf_tables and nft_ct", filterTable, err) //nolint:errorlint // as above
+}
+
+// byTableFamily returns the links that the filter table of each nftables family has.
+func byTableFamily(links []filter.Link) map[uint8][]filter.Link {
+	var bridged []filter.Link
+	for _, l := range links {
+		if l.Bridged != "" {
+			bridged = append(bridged, filter.Link{Name: l.Bridged, Sides: l.Sides, Detours: l.Detours})
+		}
+	}
+	return map[uint8][]filter.Link{unix.NFPROTO_INET: links, unix.NFPROTO_BRIDGE: bridged}
 }
 
 // RemoveFilters removes the namespace's filters. Unlike SetFilters, it leaves the table of
