@@ -85,7 +85,7 @@ func (f *filtered) checkDetours(sibling filter.PodLink) {
 	allowed := [][2]net.Conn{f.udp("10.0.0.1:1000", "10.0.0.2:80"), f.udp("[fd00::1]:1000", "[fd00::2]:80"), f.udp("10.0.1.1:1000", "10.0.1.2:81")}
 	denied := [][2]net.Conn{f.udp("10.0.0.1:1001", "10.0.0.2:81"), f.udp("[fd00::1]:1001", "[fd00::2]:81")}
 
-	// The first round adds the detours afterwards. In the second, the other link has a filter that accepts everything.
+	// The first round adds the detours afterwards. In the last, the other link has a filter that accepts everything.
 	unaddressed := f.link
 	unaddressed.Detours = filter.Detours{}
 	_, err := f.pod.SetFilters([]filter.Link{unaddressed})
@@ -95,6 +95,7 @@ func (f *filtered) checkDetours(sibling filter.PodLink) {
 		links []filter.Link
 	}{
 		{f.pod.AddDetours, []filter.Link{f.link}},
+		{f.pod.SetFilters, []filter.Link{f.link}},
 		{f.pod.SetFilters, []filter.Link{{Name: sibling.Name, Bridged: sibling.Bridged}, f.link}},
 	} {
 		_, err := round.write(round.links)
