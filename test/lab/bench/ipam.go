@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"slices"
 	"sync/atomic"
@@ -133,14 +134,20 @@ func (n *node) leaseCreator(ctx context.Context) (func(context.Context) error, e
 	}, err
 }
 
+// rates measures the nodes in turns. whereabouts, which is last, is so much slower that one run suffices.
 func (b *bench) rates(ctx context.Context, nodes []*node, create func(context.Context) error) error {
-	work := fmt.Sprintf("%d ADDs at once, no link: ", b.width)
-	rate := newRow(work+"addresses per second", "").higherIsBetter()
-	requests := newRow(work+"API requests per address", "")
-	all := map[column][]float64{}
-	// Only whereabouts, which is last, is far enough from the others that one run suffices.
 	last := len(nodes) - 1
-	for _, n := range append(slices.Repeat(nodes[:last], repeats), nodes[last]) {
+	var turns []*node
+	for range repeats {
+		for _, i := range rand.Perm(last) {
+			turns = append(turns, nodes[i])
+		}
+	}
+
+	work := fmt.Sprintf("%d ADDs at once, no link: ", b.width)
+	requests := newRow(work+"API requests per address", "")
+	all := rounds{}
+	for _, n := range append(turns, nodes[last]) {
 		attach := n.attach
 		if n.column == static {
 			attach = func(ctx context.Context, p pod) error { return errors.Join(n.attach(ctx, p), create(ctx)) }
@@ -150,11 +157,13 @@ func (b *bench) rates(ctx context.Context, nodes []*node, create func(context.Co
 			return fmt.Errorf("%s: %w", n.column, err)
 		}
 		all[n.column] = append(all[n.column], perSecond)
-		rate.Values[n.column] = median(all[n.column])
 		requests.Values[n.column] = max(requests.Values[n.column], perAddress)
 	}
-	b.add(rate,
-		weftRow(work+"ratio to the baseline's rate", "", rate.Values[weft]/rate.Values[static]).higherIsBetter().limit(0.9), requests)
+
+	rate := newRow(work+"addresses per second", "").higherIsBetter().withRounds(all)
+	delete(rate.Rounds, whereabouts) // its one run belongs to no round
+	toBaseline, _ := rate.ratioTo(static)
+	b.add(rate, weftRow(work+"ratio to the baseline's rate", "", toBaseline).higherIsBetter().limit(0.9), requests)
 	return nil
 }
 
