@@ -67,6 +67,14 @@ metadata: {name: db}
 status: {node: n2, guestAgent: connected, state: running}
 `
 
+// binderRole allows changing the allocation of a claim.
+const binderRole = `
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: binder}
+rules: [{apiGroups: [resource.k8s.io], resources: [resourceclaims/binding], verbs: [patch]}]
+`
+
 // guardedRequest is a request that RBAC allows an account, and that a policy refuses.
 type guardedRequest struct {
 	account string
@@ -131,6 +139,10 @@ func newRenamedRig(t *testing.T) renamedRig {
 	// kubectl reads an object before it changes it.
 	r.kubectl("", "create clusterrole reader --verb=get --resource=*.*")
 	r.kubectl("", "create clusterrolebinding reader --clusterrole=reader --group=system:serviceaccounts")
+
+	// Without this permission, newer API servers refuse a change of a claim's allocation before any policy sees it.
+	r.kubectl(binderRole, "create --filename=-")
+	r.kubectl("", "create clusterrolebinding binder --clusterrole=binder --user="+renamedAgent)
 	return r
 }
 
