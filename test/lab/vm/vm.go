@@ -243,6 +243,9 @@ func arm64Board() board {
 //
 // tb-size must exceed the roughly 500 MB of translated code that a node produces, because QEMU discards all of
 // it when the buffer fills.
+//
+// The kernel boots on one CPU, and init starts the others after it has set up the PCI devices. Before QEMU 10.0.4,
+// a CPU can use a freed memory map while another CPU changes that map, as each step of a PCI scan does.
 func (o Options) arguments(b board, kernel, initrd string) []string {
 	args := slices.Concat(b.args, []string{
 		"-accel", "tcg,thread=multi,tb-size=1024", "-smp", fmt.Sprint(o.CPUs), "-m", fmt.Sprint(o.Memory),
@@ -250,7 +253,7 @@ func (o Options) arguments(b board, kernel, initrd string) []string {
 		"-chardev", "stdio,id=console,signal=off", "-serial", "chardev:console", // pass Ctrl-C to the guest
 		"-kernel", kernel, "-initrd", initrd,
 	})
-	boot := b.boot + " quiet loglevel=2 mitigations=off nokaslr cryptomgr.notests" +
+	boot := b.boot + " maxcpus=1 quiet loglevel=2 mitigations=off nokaslr cryptomgr.notests" +
 		" random.trust_cpu=on audit=0 nowatchdog pci=noaer panic=-1" +
 		" initcall_blacklist=jent_mod_init,load_system_certificate_list,bpf_tcp_ca_kfunc_init,init_encrypted"
 	if o.Systemd {

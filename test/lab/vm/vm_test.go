@@ -82,6 +82,26 @@ func TestMachine(t *testing.T) {
 	}
 }
 
+// QEMU can abort or hang if a second CPU runs during a PCI scan. Commands still get every CPU.
+func TestOtherCPUsStartAfterTheDevices(t *testing.T) {
+	const lastEvent = `dmesg | grep -oE 'igbvf|Booting Node' | tail -n 1`
+
+	for _, kernel := range []vm.Kernel{vm.Current, vm.Old} {
+		t.Run(string(kernel), func(t *testing.T) {
+			r, out, err := boot(t, vm.Options{Kernel: kernel, VFs: 1, CPUs: 3}, "echo last: $("+lastEvent+")", "echo CPUs: $(nproc)")
+			if err != nil || r.Status != 0 {
+				t.Fatal(r, err, out)
+			}
+
+			for _, want := range []string{"last: Booting Node\n", "CPUs: 3\n"} {
+				if !strings.Contains(out, want) {
+					t.Errorf("output has no %q:\n%s", want, out)
+				}
+			}
+		})
+	}
+}
+
 // The disk persists across boots, and VFs also work on the older kernel.
 func TestReboot(t *testing.T) {
 	disk := filepath.Join(t.TempDir(), "disk")

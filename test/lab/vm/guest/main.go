@@ -1,8 +1,8 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Command guest is the init process of the lab VM. It mounts the standard file systems, loads modules
-// and creates VFs. Then it runs the configured commands or serves box requests, and powers off. If it hands
+// Command guest is the init process of the lab VM. It mounts the standard file systems, loads modules, creates VFs
+// and starts the other CPUs. Then it runs the configured commands or serves box requests, and powers off. If it hands
 // over to systemd instead, a unit starts it again to serve the requests.
 package main
 
@@ -88,7 +88,10 @@ func start() (bootconfig.Config, error) {
 	if err := mountVolumes(o); err != nil {
 		return o, err
 	}
-	return o, makeVFs(o.VFs)
+	if err := makeVFs(o.VFs); err != nil {
+		return o, err
+	}
+	return o, startCPUs()
 }
 
 // mountVolumes mounts the shared directory and the disk.
@@ -178,6 +181,20 @@ func makeVFs(n int) error {
 		}
 		if err := os.WriteFile(filepath.Join(device, "sriov_numvfs"), []byte(strconv.Itoa(n)), 0); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// startCPUs starts the CPUs that the kernel's argument maxcpus=1 left offline.
+func startCPUs() error {
+	switches, err := filepath.Glob("/sys/devices/system/cpu/cpu[1-9]*/online")
+	if err != nil {
+		return err
+	}
+	for _, path := range switches {
+		if err := os.WriteFile(path, []byte("1"), 0); err != nil {
+			return fmt.Errorf("start a CPU: %w", err)
 		}
 	}
 	return nil
