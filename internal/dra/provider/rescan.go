@@ -70,6 +70,9 @@ func (l *Loop[S]) Configure(spec S) {
 	l.Rescan()
 }
 
+// Spec returns the newest configuration, which can differ from that of the running scan.
+func (l *Loop[S]) Spec() S { return *l.spec.Load() }
+
 // Rescan triggers a scan without blocking.
 func (l *Loop[S]) Rescan() { l.signal.Raise() }
 
@@ -84,7 +87,7 @@ func (l *Loop[S]) Scan(ctx context.Context, scan func(S) Result, publish func([]
 	var last Result
 	for first := true; ; first = false {
 		start := time.Now()
-		result := scan(*l.spec.Load())
+		result := scan(l.Spec())
 		l.report(last.Problems, result.Problems)
 		if first || !slices.Equal(last.Devices, result.Devices) {
 			publish(result.Devices)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
+	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/host/pci"
 )
 
@@ -59,4 +60,39 @@ func TestBlockedScanDoesNotDelayTheNextOneForLong(t *testing.T) {
 
 		assert.Equal(t, fourVFs, r.last())
 	})
+}
+
+// Weft never removes VFs, so a count that was replaced while a scan was blocked must not reach the PF.
+func TestBlockedScanCreatesNoVFsForAReplacedConfiguration(t *testing.T) {
+	for name, c := range map[string]struct {
+		spec   v2alpha1.SRIOVConfig
+		writes []string
+	}{
+		"same count": {
+			spec:   v2alpha1.SRIOVConfig{Enabled: true, Ifaces: []v2alpha1.SRIOVInterface{iface("ens1f0", 4)}},
+			writes: []string{"numvfs 0000:03:00.0 4"},
+		},
+		"other count": {
+			spec:   v2alpha1.SRIOVConfig{Enabled: true, Ifaces: []v2alpha1.SRIOVInterface{iface("ens1f0", 2)}},
+			writes: []string{"numvfs 0000:03:00.0 2"},
+		},
+		"PF removed": {spec: v2alpha1.SRIOVConfig{Enabled: true}},
+		"turned off": {spec: v2alpha1.SRIOVConfig{Ifaces: []v2alpha1.SRIOVInterface{iface("ens1f0", 4)}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := newNode()
+				n.addPF(pf0, "ens1f0", 8)
+				r := newRig(t, n, iface("ens1f0", 4))
+				r.conf.Kernel = lockedNode{node: n, until: time.Now().Add(10 * time.Second)}
+				defer r.run()()
+				later(time.Second)
+
+				r.Configure(c.spec)
+				later(time.Minute)
+
+				r.expectWrites(c.writes...)
+			})
+		})
+	}
 }
