@@ -25,12 +25,18 @@ import (
 // disk persists across boots.
 const disk = "/disk"
 
-// Sizes of the address ranges, which are exhausted before the reboot. held exceeds sweepBound, so the
-// sweep needs several calls.
-const held, collectedHeld = 6, 2
+// The most stale records that one ADD cleans up. A failed ADD takes more, because it can add a record.
+const (
+	sweepBound       = 4
+	failedSweepBound = 8
+)
 
-// sweepBound is the maximum number of stale records that one call cleans up.
-const sweepBound = 4
+// Sizes of the address ranges, which are exhausted before the reboot. The sweep needs several calls for held: a
+// failed ADD leaves more than the next one may clean up.
+const (
+	held          = failedSweepBound + sweepBound + 1
+	collectedHeld = 2
+)
 
 // A reboot destroys sandboxes without a DEL, including one in the middle of ADD. Later calls clean up
 // a few records each, and GC cleans up all of them. Addresses are released and live pods are
@@ -139,8 +145,8 @@ func afterReboot(t *testing.T) {
 	// calls.
 	n.wantError("ADD", n.newSandbox("p0", 1), "no IP addresses available")
 	// Check only the upper bound. On a busy emulator the sweep can time out without any progress.
-	if left := len(n.staleRecords()); left < held-sweepBound {
-		t.Errorf("one call left %d of %d stale records; it may remove at most %d", left, held, sweepBound)
+	if left := len(n.staleRecords()); left < held-failedSweepBound {
+		t.Errorf("one call left %d of %d stale records; it may remove at most %d", left, held, failedSweepBound)
 	}
 	live, links := n.restartPods(t)
 	if left := n.staleRecords(); len(left) > 0 {
@@ -184,8 +190,13 @@ func (n *node) restartPods(t *testing.T) (live []pod, links []map[string]kernel.
 			live = append(live, p)
 			links = append(links, p.links(t))
 		}
-		if after := len(n.staleRecords()); before-after > sweepBound {
-			t.Errorf("one call removed %d records, want at most %d", before-after, sweepBound)
+
+		bound := sweepBound
+		if err != nil {
+			bound = failedSweepBound
+		}
+		if after := len(n.staleRecords()); before-after > bound {
+			t.Errorf("one call removed %d records, want at most %d", before-after, bound)
 		}
 		return len(live) == held && len(n.staleRecords()) == 0
 	})
