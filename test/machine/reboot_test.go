@@ -130,9 +130,22 @@ func (n *node) newSandbox(name string, attempt int) pod {
 	return pod{name: name, sandbox: fmt.Sprintf("sandbox-%s-%d", name, attempt), netns: kerneltest.RemovableNetns(n.t)}
 }
 
-// staleRecords returns the records from the first boot.
+// staleRecords returns the records from the first boot. A sweep that times out leaves one record to a background
+// process. staleRecords waits for it, or the next call would seem to have removed that record.
 func (n *node) staleRecords() []string {
+	n.t.Helper()
+	waitFor(n.t, "the background cleanups to end", func() bool { return !cleanupRuns() })
+
 	return slices.DeleteFunc(n.records(), func(s string) bool { return strings.Count(s, "-") > 1 })
+}
+
+// cleanupRuns reports whether the VM has a process "weft-cni finish".
+func cleanupRuns() bool {
+	paths, _ := filepath.Glob("/proc/[0-9]*/cmdline") // the pattern is valid
+	return slices.ContainsFunc(paths, func(path string) bool {
+		args, _ := os.ReadFile(path) // the process may have ended
+		return strings.HasPrefix(string(args), "weft-cni\x00finish\x00")
+	})
 }
 
 func afterReboot(t *testing.T) {
